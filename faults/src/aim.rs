@@ -144,6 +144,11 @@ pub fn cut_links(side: &[Host], cut: &Cut, topology: Topology) -> Vec<(Host, Hos
         Cut::ControlPlane => {
             links_of(side, topology).filter(|(from, to)| from.member().is_some() || to.member().is_some()).collect()
         }
+        Cut::Between(others) => {
+            let others = resolve(others, &Situation::default(), topology);
+            let own = side.iter().filter(|host| !others.contains(host));
+            own.flat_map(|a| others.iter().flat_map(|b| [(*a, *b), (*b, *a)])).collect()
+        }
         Cut::Thread => {
             let spared = side.last().and_then(|host| host.member()).map(|last| (last + 1) % topology.members.max(1));
             let between_members =

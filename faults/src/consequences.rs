@@ -12,7 +12,7 @@ const SEVERING_LOSS_PERMILLE: u32 = 100;
 /// late.
 const SEVERING_RATE: u64 = 1 << 20;
 /// Clock drift up to which the store guarantees to work.
-const TOLERATED_DRIFT_PERMILLE: u32 = 100;
+pub(crate) const TOLERATED_DRIFT_PERMILLE: u32 = 100;
 /// Slowdown factor at which a disk counts as unusable: a sync then takes as long as an election.
 const DISABLING_SLOWNESS: u32 = 50;
 /// Slowdown factor above which a processor counts as unusable: it then takes fewer writes than a rollout makes.
@@ -25,6 +25,15 @@ const RETRIED_PERMILLE: u32 = 500;
 const HARMLESS_DELAY_NS: Ns = 10_000_000;
 const HARMLESS_LOSS_PERMILLE: u32 = 10;
 const HARMLESS_SLOWNESS: u32 = 5;
+
+/// Highest packet loss that must cause no failover.
+pub const MILD_LOSS_PERMILLE: u32 = 50;
+/// Longest delay of a link that must cause no failover.
+pub const MILD_DELAY_NS: Ns = 200_000_000;
+/// Longest pause or stall of a disk that must cause no failover.
+pub const MILD_STALL_NS: Ns = 500_000_000;
+/// Largest slowdown of a disk that must cause no failover.
+pub const MILD_DISK_SLOWDOWN: u32 = 50;
 
 /// Returns the impact of a fault on the expected availability: the members that cannot be part of a serving majority,
 /// and the links between members that are unusable.
@@ -115,6 +124,48 @@ pub fn harm(what: &FaultAction, hosts: &[Host], topology: Topology) -> Harm {
         Reset { .. } | Reconnect { .. } | Fuse { .. } | Flush { .. } => slows(true),
         FailWrites { .. } | Containers { .. } | Withhold { .. } | Expire { .. } => impairs(Work::Reconciling),
         Rate { .. } | Flood { .. } | Cloud(_) | Webhook { .. } => Harm::default(),
+    }
+}
+
+impl FaultAction {
+    /// Returns whether the action must cause no failover if it lasts this long.
+    pub fn is_mild(&self, for_ns: Ns) -> bool {
+        match self {
+            Self::Loss { permille, .. } => *permille <= MILD_LOSS_PERMILLE,
+            Self::Delay { delay_ns, jitter_ns, .. } => delay_ns + jitter_ns <= MILD_DELAY_NS,
+            Self::Pause { .. } | Self::Disk { fault: DiskFault::Stall, .. } => for_ns <= MILD_STALL_NS,
+            Self::Disk { fault: DiskFault::Slow(times), .. } => *times <= MILD_DISK_SLOWDOWN,
+            other => matches!(other, Self::Flood { .. }),
+        }
+    }
+
+    /// Returns whether the action is over as soon as it has begun.
+    pub fn happens_once(&self) -> bool {
+        matches!(self, Self::Reset { .. } | Self::ClockJump { .. } | Self::Flush { .. })
+            || matches!(self, Self::Containers { fault: ContainerFault::Crash | ContainerFault::OutOfMemory, .. })
+    }
+
+    /// Returns the error of a clock on which the action has been for `lasted_ns`. Only an offset ends with its fault.
+    pub fn skew_ns(&self, lasted_ns: Ns, is_active: bool) -> Ns {
+        match self {
+            Self::ClockOffset { offset_ns: ns, .. } | Self::ClockSteps { step_ns: ns, .. } if is_active => {
+                ns.unsigned_abs()
+            }
+            Self::ClockDrift { permille, .. } => lasted_ns / 1000 * Ns::from(permille.abs_diff(1000)),
+            Self::ClockFreeze { .. } => lasted_ns,
+            Self::ClockJump { ahead_ns, .. } => *ahead_ns,
+            _ => 0,
+        }
+    }
+
+    /// Returns the rate of a clock that drifts, in thousandths.
+    pub fn drift_permille(&self) -> Option<u32> {
+        if let Self::ClockDrift { permille, .. } = self { Some(*permille) } else { None }
+    }
+
+    pub(crate) fn stops_the_store(&self) -> bool {
+        let no_hosts = Topology { members: 0, client_hosts: 0, nodes: 0 };
+        harm(self, &[], no_hosts).impaired.is_some_and(|work| work <= Work::Voting)
     }
 }
 

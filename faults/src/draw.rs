@@ -248,6 +248,14 @@ impl Draw {
         self.at_any_time(for_ns, FaultAction::Partition { side, cut });
     }
 
+    pub(crate) fn partition_between(&mut self) {
+        let for_ns = self.duration();
+        self.at_any_time(
+            for_ns,
+            FaultAction::Partition { side: Target::Member(0), cut: Cut::Between(Target::Member(1)) },
+        );
+    }
+
     pub(crate) fn link_loss(&mut self) {
         let target = self.member_or_client();
         // From minor loss to a link on which TCP almost stalls.

@@ -7,6 +7,7 @@
 //! **Invariant:** a kind's number, name and place in the table never change, because fault ids, random streams and
 //! the order of generation depend on them (`no_two_kinds_share_a_stream_and_none_depends_on_build_or_machine`).
 
+use crate::Assumption;
 use crate::draw::Draw;
 use crate::{
     CloudFault, Component, ContainerFault, Cut, DiskFault, FailingWrites, FloodRequests, MembershipFault, Ns, Target,
@@ -24,6 +25,11 @@ pub struct Row {
     /// True if the fault may separate clients from members, even if it targets only one of the two. False for bridges,
     /// rings and single blocked links between members, where clients still reach every member.
     pub cuts_clients: bool,
+    /// What it breaks in any mode and at any strength. [`Kind::breaks`] adds the rest.
+    pub(crate) breaks: &'static [Assumption],
+    /// The reason why a cluster still works with its [example](Kind::example) on all hosts of its role, for good. Any
+    /// other kind must then keep a trial from passing.
+    pub harmless: Option<&'static str>,
     /// Generates one injection: usually a single fault, or a few related ones if it is targeted.
     pub(crate) draw: fn(&mut Draw),
     fits: fn(&FaultAction) -> bool,
@@ -91,7 +97,8 @@ pub enum Real {
 /// Declares [`Kind`] and the rows of its table. Rows are in the order in which schedules generate the kinds.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $number:literal: $name:literal, $scope:ident, $needs:ident, $simulators:ident,
-        $real:ident, $cuts_clients:literal, $draw:expr, $fits:pat,)*) => {
+        $real:ident, $cuts_clients:literal, [$($breaks:ident)*] $(harmless $harmless:literal)?,
+        $draw:expr, $fits:pat,)*) => {
         /// The kinds of faults that schedules switch on and off and that reports count.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case")]
@@ -114,6 +121,8 @@ macro_rules! kinds {
                             simulators: Simulators::$simulators,
                             real: Real::$real,
                             cuts_clients: $cuts_clients,
+                            breaks: &[$(Assumption::$breaks),*],
+                            harmless: [$(Some($harmless),)? None][0],
                             draw: $draw,
                             fits: |action| matches!(action, $fits),
                         };
@@ -135,258 +144,261 @@ macro_rules! trouble {
 }
 
 kinds! {
-    // kind = number, name, scope, needs, simulators, real, cuts clients off,
+    // kind = number, name, scope, needs, simulators, real, cuts clients off, what it breaks,
     //     generator, actions
     /// A partition around one member.
-    PartitionOne = 0: "partition-one", Link, Members, Both, Network, true,
+    PartitionOne = 0: "partition-one", Link, Members, Both, Network, true, [Links],
         Draw::partition_one, FaultAction::Partition { cut: Cut::Symmetric | Cut::Peers, .. },
     /// A partition around several members that are a minority, or around a client host.
-    PartitionMinority = 1: "partition-minority", Link, Members, Both, Network, true,
+    PartitionMinority = 1: "partition-minority", Link, Members, Both, Network, true, [Links],
         Draw::partition_minority, FaultAction::Partition { cut: Cut::Symmetric | Cut::Peers, .. },
     /// A partition around a majority of the members, which clients then cannot reach.
-    PartitionMajority = 2: "partition-majority", Link, Members, Both, Network, true,
+    PartitionMajority = 2: "partition-majority", Link, Members, Both, Network, true, [Links],
         Draw::partition_majority, FaultAction::Partition { cut: Cut::Symmetric | Cut::Peers, .. },
-    PartitionOneWay = 3: "partition-one-way", Link, Members, Both, Network, true,
+    PartitionOneWay = 3: "partition-one-way", Link, Members, Both, Network, true, [Links],
         Draw::partition_one_way, FaultAction::Partition { cut: Cut::Outbound | Cut::Inbound, .. },
-    PartitionBridge = 4: "partition-bridge", Link, Members, Both, Network, false,
+    PartitionBridge = 4: "partition-bridge", Link, Members, Both, Network, false, [Links],
         Draw::partition_bridge, FaultAction::Partition { cut: Cut::Bridge | Cut::Thread, .. },
-    LinkLoss = 5: "link-loss", Link, Members, OnlyA, Network, true,
+    LinkLoss = 5: "link-loss", Link, Members, OnlyA, Network, true, [LinkQuality],
         Draw::link_loss, FaultAction::Loss { .. },
-    LinkDelay = 6: "link-delay", Link, Members, Both, Delay, true,
+    LinkDelay = 6: "link-delay", Link, Members, Both, Delay, true, [LinkQuality],
         Draw::link_delay, FaultAction::Delay { .. },
-    LinkHold = 7: "link-hold", Link, Members, Both, Never, true,
+    LinkHold = 7: "link-hold", Link, Members, Both, Never, true, [Links],
         Draw::link_hold, FaultAction::Hold { .. },
-    Kill = 8: "kill", Process, Members, Both, Signals, false,
+    Kill = 8: "kill", Process, Members, Both, Signals, false, [Processes],
         Draw::kill, FaultAction::Kill { .. },
-    PowerLoss = 9: "power-loss", Host, Members, Both, Reboot, false,
+    PowerLoss = 9: "power-loss", Host, Members, Both, Reboot, false, [Power],
         Draw::power_loss, FaultAction::PowerLoss { .. },
-    Pause = 10: "pause", Process, Members, Both, Signals, false,
+    Pause = 10: "pause", Process, Members, Both, Signals, false, [NoPause],
         Draw::pause, FaultAction::Pause { .. },
-    ClockOffset = 11: "clock-offset", Clock, Members, Both, Clock, false,
+    ClockOffset = 11: "clock-offset", Clock, Members, Both, Clock, false, [Clocks],
         Draw::clock_offset, FaultAction::ClockOffset { .. },
-    ClockDrift = 12: "clock-drift", Clock, Members, Both, Never, false,
+    ClockDrift = 12: "clock-drift", Clock, Members, Both, Never, false, [Clocks ClockRates],
         Draw::clock_drift, FaultAction::ClockDrift { .. },
-    ClockSteps = 13: "clock-steps", Clock, Members, Both, Clock, false,
+    ClockSteps = 13: "clock-steps", Clock, Members, Both, Clock, false, [Clocks],
         Draw::clock_steps, FaultAction::ClockSteps { .. },
-    ClockFreeze = 14: "clock-freeze", Clock, Members, Both, Never, false,
+    ClockFreeze = 14: "clock-freeze", Clock, Members, Both, Never, false, [Clocks ClockRates],
         Draw::clock_freeze, FaultAction::ClockFreeze { .. },
-    DiskError = 15: "disk-error", Disk, Members, Both, Never, false,
+    DiskError = 15: "disk-error", Disk, Members, Both, Never, false, [Disks],
         Draw::disk_error,
         FaultAction::Disk {
             fault: DiskFault::WriteErrors(_) | DiskFault::SyncErrors(_) | DiskFault::ReadErrors(_), ..
         },
-    DiskStall = 16: "disk-stall", Disk, Members, Both, Never, false,
+    DiskStall = 16: "disk-stall", Disk, Members, Both, Never, false, [Disks],
         Draw::disk_stall, FaultAction::Disk { fault: DiskFault::Stall | DiskFault::Slow(_), .. },
-    DiskFull = 17: "disk-full", Disk, Members, Both, FullDisk, false,
+    DiskFull = 17: "disk-full", Disk, Members, Both, FullDisk, false, [Disks],
         Draw::disk_full, FaultAction::Disk { fault: DiskFault::Full, .. },
-    PartitionRing = 37: "partition-ring", Link, Members, Both, Network, false,
+    PartitionRing = 37: "partition-ring", Link, Members, Both, Network, false, [Links],
         Draw::partition_ring, FaultAction::Partition { cut: Cut::Ring, .. },
     /// A partition around all members that consider themselves leader, or the preceding partition that creates a second
     /// leader.
-    PartitionPrimaries = 38: "partition-primaries", Link, Members, Both, Network, true,
+    PartitionPrimaries = 38: "partition-primaries", Link, Members, Both, Network, true, [Links],
         Draw::partition_primaries, FaultAction::Partition { cut: Cut::Symmetric | Cut::Peers, .. },
-    LinkUnclog = 39: "link-unclog", Link, Members, Both, Never, false,
+    LinkUnclog = 39: "link-unclog", Link, Members, Both, Never, false, [Links],
         Draw::link_unclog, FaultAction::Clog { .. },
-    RollingUpgrade = 42: "rolling-upgrade", Process, Members, Both, Never, false,
+    RollingUpgrade = 42: "rolling-upgrade", Process, Members, Both, Never, false, [Versions],
         Draw::rolling_upgrade, FaultAction::Replace { .. },
-    LinkRate = 43: "link-rate", Link, Members, OnlyA, Never, true,
+    LinkRate = 43: "link-rate", Link, Members, OnlyA, Never, true, [LinkQuality],
         Draw::link_rate, FaultAction::Rate { .. },
-    ClockJump = 46: "clock-jump", Clock, Members, Both, Never, false,
+    ClockJump = 46: "clock-jump", Clock, Members, Both, Never, false, [Clocks ClockRates],
         Draw::clock_jump, FaultAction::ClockJump { .. },
-    ComponentHang = 47: "component-hang", Process, Members, Both, Never, false,
+    ComponentHang = 47: "component-hang", Process, Members, Both, Never, false, [Components],
         Draw::store_fault, FaultAction::Hang { .. } | FaultAction::Slow { component: Component::Store, .. },
-    ConfigChange = 48: "config-change", Process, Members, Both, Never, false,
+    ConfigChange = 48: "config-change", Process, Members, Both, Never, false, [Versions],
         Draw::config_change, FaultAction::Reconfigure { .. },
-    NodePartition = 18: "node-partition", Link, Nodes, OnlyA, Network, false,
+    NodePartition = 18: "node-partition", Link, Nodes, OnlyA, Network, false, [Links ServerLinks],
         Draw::node_partition, FaultAction::Partition { cut: Cut::Symmetric | Cut::ControlPlane, .. },
-    NodeLink = 19: "node-link", Link, Nodes, OnlyA, Network, false,
+    NodeLink = 19: "node-link", Link, Nodes, OnlyA, Network, false, [LinkQuality],
         Draw::node_link, FaultAction::Loss { .. } | FaultAction::Delay { .. } | FaultAction::Rate { .. },
-    NodeKill = 20: "node-kill", Process, Nodes, OnlyA, Signals, false,
+    NodeKill = 20: "node-kill", Process, Nodes, OnlyA, Signals, false, [Processes],
         Draw::node_kill, FaultAction::Kill { .. },
-    NodePowerLoss = 21: "node-power-loss", Host, Nodes, OnlyA, Reboot, false,
+    NodePowerLoss = 21: "node-power-loss", Host, Nodes, OnlyA, Reboot, false, [Power],
         Draw::node_power_loss, FaultAction::PowerLoss { .. },
-    NodePause = 22: "node-pause", Process, Nodes, OnlyA, Signals, false,
+    NodePause = 22: "node-pause", Process, Nodes, OnlyA, Signals, false, [NoPause],
         Draw::node_pause, FaultAction::Pause { .. },
-    NodeClock = 23: "node-clock", Clock, Nodes, OnlyA, Clock, false,
+    NodeClock = 23: "node-clock", Clock, Nodes, OnlyA, Clock, false, [Clocks],
         Draw::node_clock,
         FaultAction::ClockOffset { .. } | FaultAction::ClockDrift { .. } | FaultAction::ClockSteps { .. }
             | FaultAction::ClockJump { .. },
-    NodeDisk = 24: "node-disk", Disk, Nodes, OnlyA, Never, false,
+    NodeDisk = 24: "node-disk", Disk, Nodes, OnlyA, Never, false, [Disks],
         Draw::node_disk, FaultAction::Disk { .. },
-    NodeLost = 25: "node-lost", Host, Nodes, OnlyA, Never, false,
+    NodeLost = 25: "node-lost", Host, Nodes, OnlyA, Never, false, [Power NodeData],
         Draw::node_lost, FaultAction::Lost { .. },
     /// A power loss of all nodes of a zone.
-    ZoneLost = 26: "zone-lost", Host, Nodes, OnlyA, Never, false,
+    ZoneLost = 26: "zone-lost", Host, Nodes, OnlyA, Never, false, [Power],
         Draw::zone_lost, FaultAction::PowerLoss { .. },
-    ContainerCrash = 27: "container-crash", Container, Nodes, OnlyA, Never, false,
+    ContainerCrash = 27: "container-crash", Container, Nodes, OnlyA, Never, false, [Containers],
         Draw::container_crash,
         FaultAction::Containers { fault: ContainerFault::Crash | ContainerFault::OutOfMemory, .. },
-    ContainerSick = 28: "container-sick", Container, Nodes, OnlyA, Never, false,
+    ContainerSick = 28: "container-sick", Container, Nodes, OnlyA, Never, false, [ContainerHealth],
         Draw::container_sick,
         FaultAction::Containers { fault: ContainerFault::Hang | ContainerFault::Unready | ContainerFault::Flap, .. },
-    ContainerSlow = 29: "container-slow", Container, Nodes, OnlyA, Never, false,
+    ContainerSlow = 29: "container-slow", Container, Nodes, OnlyA, Never, false, [ContainerHealth],
         Draw::container_slow,
         FaultAction::Containers { fault: ContainerFault::IgnoreTerm | ContainerFault::Slow(_), .. },
-    Reset = 30: "reset", Api, Nodes, OnlyA, Never, false,
+    Reset = 30: "reset", Api, Nodes, OnlyA, Never, false, [Connections],
         Draw::reset, FaultAction::Reset { .. },
-    ApiLag = 31: "api-lag", Link, Nodes, OnlyA, Never, false,
+    ApiLag = 31: "api-lag", Link, Nodes, OnlyA, Never, false, [Links],
         Draw::api_lag, FaultAction::Lag { .. },
     /// The response to a write that was applied is lost.
-    ResponseDrop = 32: "response-drop", Api, Nodes, OnlyA, Never, false,
+    ResponseDrop = 32: "response-drop", Api, Nodes, OnlyA, Never, false, [Connections],
         Draw::response_drop, FaultAction::Fuse { bytes: 0, .. },
     /// A watch breaks in the middle of a revision or of an event.
-    WatchCut = 33: "watch-cut", Api, Nodes, OnlyA, Never, false,
+    WatchCut = 33: "watch-cut", Api, Nodes, OnlyA, Never, false, [Connections],
         Draw::watch_cut, FaultAction::Fuse { bytes: 1.., .. },
     /// A kill at a [`Trigger::Effect`](crate::Trigger::Effect).
-    CrashPoint = 34: "crash-point", Process, Nodes, OnlyA, Never, false,
+    CrashPoint = 34: "crash-point", Process, Nodes, OnlyA, Never, false, [Processes WholeSteps],
         Draw::crash_point, FaultAction::Kill { .. },
-    EventsWithheld = 40: "events-withheld", Api, Nodes, OnlyA, Never, false,
+    EventsWithheld = 40: "events-withheld", Api, Nodes, OnlyA, Never, false, [Connections],
         Draw::events_withheld, FaultAction::Withhold { .. },
-    CredentialsExpired = 41: "credentials-expired", Api, Nodes, OnlyA, Never, false,
+    CredentialsExpired = 41: "credentials-expired", Api, Nodes, OnlyA, Never, false, [Credentials],
         Draw::credentials_expired, FaultAction::Expire { .. },
-    ImagePull = 44: "image-pull", Container, Nodes, OnlyA, Never, false,
+    ImagePull = 44: "image-pull", Container, Nodes, OnlyA, Never, false, [Registry],
         Draw::image_pull, FaultAction::Containers { fault: ContainerFault::NoPulls, .. },
-    ApiOverload = 49: "api-overload", Api, Nodes, OnlyA, Never, false,
+    ApiOverload = 49: "api-overload", Api, Nodes, OnlyA, Never, false, [NoLoad],
         Draw::api_overload, FaultAction::Flood { .. },
-    ContainerRuntime = 45: "container-runtime", Container, Nodes, OnlyA, Runtime, false,
+    ContainerRuntime = 45: "container-runtime", Container, Nodes, OnlyA, Runtime, false, [Runtime],
         Draw::container_runtime,
         FaultAction::Containers {
             fault: ContainerFault::RuntimeDown | ContainerFault::RuntimeMute | ContainerFault::RuntimeLate(_)
                 | ContainerFault::RuntimeFlaky,
             ..
         },
-    ApiServer = 51: "api-server", Process, Nodes, OnlyA, Never, false,
+    ApiServer = 51: "api-server", Process, Nodes, OnlyA, Never, false, [Components],
         Draw::api_server, trouble!(Component::ApiServer),
-    ApiWatches = 52: "api-watches", Process, Nodes, OnlyA, Never, false,
+    ApiWatches = 52: "api-watches", Process, Nodes, OnlyA, Never, false, [Components],
         Draw::api_watches, trouble!(Component::ApiNews),
     /// An API server that serves stale state.
-    ApiStale = 53: "api-stale", Api, Nodes, OnlyA, Never, false,
+    ApiStale = 53: "api-stale", Api, Nodes, OnlyA, Never, false, [Components],
         Draw::api_stale, FaultAction::StandStill { .. },
-    Controllers = 54: "controllers", Process, Nodes, OnlyA, Never, false,
+    Controllers = 54: "controllers", Process, Nodes, OnlyA, Never, false, [Components],
         Draw::controllers, trouble!(Component::Controllers),
     /// The election of the controllers' leader.
-    Election = 55: "election", Process, Nodes, OnlyA, Never, false,
+    Election = 55: "election", Process, Nodes, OnlyA, Never, false, [Components],
         Draw::election, trouble!(Component::Election),
-    Scheduler = 56: "scheduler", Process, Nodes, OnlyA, Never, false,
+    Scheduler = 56: "scheduler", Process, Nodes, OnlyA, Never, false, [Components],
         Draw::scheduler, trouble!(Component::Scheduler),
     /// All informers of a process.
-    Informers = 57: "informers", Process, Nodes, OnlyA, Never, false,
+    Informers = 57: "informers", Process, Nodes, OnlyA, Never, false, [Components],
         Draw::informers, trouble!(Component::Informers),
     /// The informer of one kind, while all others keep running.
-    Informer = 58: "informer", Process, Nodes, OnlyA, Never, false,
+    Informer = 58: "informer", Process, Nodes, OnlyA, Never, false, [Caches],
         Draw::informer, trouble!(Component::Informer(_)),
-    NodePods = 59: "node-pods", Process, Nodes, OnlyA, Never, false,
+    NodePods = 59: "node-pods", Process, Nodes, OnlyA, Never, false, [Components],
         Draw::node_pods, trouble!(Component::Pods),
-    NodeStatus = 60: "node-status", Process, Nodes, OnlyA, Never, false,
+    NodeStatus = 60: "node-status", Process, Nodes, OnlyA, Never, false, [Components],
         Draw::node_status, trouble!(Component::Statuses),
-    NodeLease = 61: "node-lease", Process, Nodes, OnlyA, Never, false,
+    NodeLease = 61: "node-lease", Process, Nodes, OnlyA, Never, false, [Components],
         Draw::node_lease, trouble!(Component::NodeLease),
-    NodeProbes = 62: "node-probes", Process, Nodes, OnlyA, Never, false,
+    NodeProbes = 62: "node-probes", Process, Nodes, OnlyA, Never, false, [Components],
         Draw::node_probes, trouble!(Component::Probes),
-    NodeProxy = 63: "node-proxy", Process, Nodes, OnlyA, Never, false,
+    NodeProxy = 63: "node-proxy", Process, Nodes, OnlyA, Never, false, [Components],
         Draw::node_proxy, trouble!(Component::Proxy),
     /// A kill of a member before or after a write of its scheduler.
-    SchedulerCrashPoint = 64: "scheduler-crash-point", Process, Nodes, OnlyA, Never, false,
+    SchedulerCrashPoint = 64: "scheduler-crash-point", Process, Nodes, OnlyA, Never, false, [Processes WholeSteps],
         Draw::scheduler_crash_point, FaultAction::Kill { .. },
     /// A kill of a node's processes before or after an effect of its agent.
-    NodeCrashPoint = 65: "node-crash-point", Process, Nodes, OnlyA, Never, false,
+    NodeCrashPoint = 65: "node-crash-point", Process, Nodes, OnlyA, Never, false, [Processes WholeSteps],
         Draw::node_crash_point, FaultAction::Kill { .. },
     /// A kill of a node's processes before or after its proxy replaces rules.
-    ProxyCrashPoint = 66: "proxy-crash-point", Process, Nodes, OnlyA, Never, false,
+    ProxyCrashPoint = 66: "proxy-crash-point", Process, Nodes, OnlyA, Never, false, [Processes WholeSteps],
         Draw::proxy_crash_point, FaultAction::Kill { .. },
     /// Writes of one resource that fail, while all others succeed.
-    ApiWrites = 67: "api-writes", Api, Nodes, OnlyA, Never, false,
+    ApiWrites = 67: "api-writes", Api, Nodes, OnlyA, Never, false, [Components],
         Draw::api_writes, FaultAction::FailWrites { .. },
     /// Delayed pod events to all controllers, schedulers or agents, or delayed status updates from all agents.
-    PodsLag = 68: "pods-lag", Api, Nodes, OnlyA, Never, false,
+    PodsLag = 68: "pods-lag", Api, Nodes, OnlyA, Never, false, [Caches],
         Draw::pods_lag, FaultAction::Slow { component: Component::Informer(_) | Component::Statuses, .. },
     /// Delayed events of one other kind, such as nodes or ReplicaSets, to all controllers, schedulers or agents.
-    KindLag = 69: "kind-lag", Api, Nodes, OnlyA, Never, false,
+    KindLag = 69: "kind-lag", Api, Nodes, OnlyA, Never, false, [Caches],
         Draw::kind_lag,
         FaultAction::Slow { component: Component::Informer(_), .. }
             | FaultAction::Hang { component: Component::Informer(_), .. },
     /// Delayed events of Jobs, StatefulSets, DaemonSets, claims or quotas.
-    WorkloadLag = 70: "workload-lag", Api, Nodes, OnlyA, Never, false,
+    WorkloadLag = 70: "workload-lag", Api, Nodes, OnlyA, Never, false, [Caches],
         Draw::workload_lag,
         FaultAction::Slow { component: Component::Informer(_), .. }
             | FaultAction::Hang { component: Component::Informer(_), .. },
     /// Several caches of the control plane lag at once, each by a different amount.
-    CacheSkew = 71: "cache-skew", Api, Nodes, OnlyA, Never, false,
+    CacheSkew = 71: "cache-skew", Api, Nodes, OnlyA, Never, false, [Caches],
         Draw::cache_skew, FaultAction::Slow { component: Component::Informer(_), .. },
-    DiskWipe = 72: "disk-wipe", Disk, Members, Both, Signals, false,
+    DiskWipe = 72: "disk-wipe", Disk, Members, Both, Signals, false, [Membership],
         Draw::disk_wipe, FaultAction::Membership { fault: MembershipFault::Wipe, .. },
-    BitRot = 73: "bit-rot", Disk, Members, Both, Never, false,
+    BitRot = 73: "bit-rot", Disk, Members, Both, Never, false, [Membership],
         Draw::bit_rot,
         FaultAction::Membership { fault: MembershipFault::LogRot(_) | MembershipFault::SnapshotRot(_), .. },
-    WrongDirectory = 74: "wrong-directory", Disk, Members, Both, Never, false,
+    WrongDirectory = 74: "wrong-directory", Disk, Members, Both, Never, false, [Membership],
         Draw::wrong_directory,
         FaultAction::Membership {
             fault: MembershipFault::OldCopy | MembershipFault::Unmounted | MembershipFault::Foreign, ..
         },
-    MemberRemoval = 75: "member-removal", Host, Members, Both, Never, false,
+    MemberRemoval = 75: "member-removal", Host, Members, Both, Never, false, [Membership],
         Draw::member_removal, FaultAction::Membership { fault: MembershipFault::Remove, .. },
-    AddressChange = 76: "address-change", Host, Members, Both, Never, false,
+    AddressChange = 76: "address-change", Host, Members, Both, Never, false, [Membership],
         Draw::address_change, FaultAction::Membership { fault: MembershipFault::Move, .. },
-    Restore = 77: "restore", Host, Members, Both, Never, false,
+    Restore = 77: "restore", Host, Members, Both, Never, false, [Membership NoRestore],
         Draw::restore, FaultAction::Membership { fault: MembershipFault::Restore { .. }, .. },
-    CloudStale = 90: "cloud-stale", Api, Cloud, OnlyA, Never, false,
+    CloudStale = 90: "cloud-stale", Api, Cloud, OnlyA, Never, false, [Cloud],
         Draw::cloud_stale,
         FaultAction::Cloud(CloudFault::Stale { .. }),
-    CloudResponse = 91: "cloud-response", Api, Cloud, OnlyA, Never, false,
+    CloudResponse = 91: "cloud-response", Api, Cloud, OnlyA, Never, false, [Cloud],
         |draw| draw.cloud(&[CloudFault::LostResponses, CloudFault::LateRequests]),
         FaultAction::Cloud(CloudFault::LostResponses | CloudFault::LateRequests),
-    CloudThrottling = 92: "cloud-throttling", Api, Cloud, OnlyA, Never, false,
+    CloudThrottling = 92: "cloud-throttling", Api, Cloud, OnlyA, Never, false, [Cloud],
         |draw| draw.cloud(&[CloudFault::Throttling, CloudFault::EmptyPages, CloudFault::BrokenListings]),
         FaultAction::Cloud(CloudFault::Throttling | CloudFault::EmptyPages | CloudFault::BrokenListings),
-    CloudRefusal = 93: "cloud-refusal", Api, Cloud, OnlyA, Never, false,
+    CloudRefusal = 93: "cloud-refusal", Api, Cloud, OnlyA, Never, false, [Cloud],
         |draw| draw.cloud(&[CloudFault::Denied, CloudFault::Quota, CloudFault::ExpiredCredentials]),
         FaultAction::Cloud(CloudFault::Denied | CloudFault::Quota | CloudFault::ExpiredCredentials),
-    CloudVolume = 94: "cloud-volume", Disk, Cloud, OnlyA, Never, false,
+    CloudVolume = 94: "cloud-volume", Disk, Cloud, OnlyA, Never, false, [Cloud],
         |draw| draw.cloud(&[CloudFault::StuckAttachments, CloudFault::FailedCreations, CloudFault::UnreadableDisks]),
         FaultAction::Cloud(CloudFault::StuckAttachments | CloudFault::FailedCreations | CloudFault::UnreadableDisks),
-    CloudCapacity = 95: "cloud-capacity", Host, Cloud, OnlyA, Never, false,
+    CloudCapacity = 95: "cloud-capacity", Host, Cloud, OnlyA, Never, false, [Cloud],
         |draw| draw.cloud_zone(&[
             |zone| CloudFault::NoCapacity { zone }, |zone| CloudFault::Suspend { zone }, |_| CloudFault::FullQuota,
         ]),
         FaultAction::Cloud(CloudFault::NoCapacity { .. } | CloudFault::Suspend { .. } | CloudFault::FullQuota),
-    CloudZone = 96: "cloud-zone", Host, Cloud, OnlyA, Never, false,
+    CloudZone = 96: "cloud-zone", Host, Cloud, OnlyA, Never, false, [Cloud],
         |draw| draw.cloud_zone(&[|zone| CloudFault::LostZone { zone }]),
         FaultAction::Cloud(CloudFault::LostZone { .. }),
-    CloudTermination = 97: "cloud-termination", Host, Cloud, OnlyA, Never, false,
+    CloudTermination = 97: "cloud-termination", Host, Cloud, OnlyA, Never, false, [Cloud],
         |draw| draw.cloud_instance(|nth| CloudFault::Terminate { nth }),
         FaultAction::Cloud(CloudFault::Terminate { .. }),
-    CloudSpot = 98: "cloud-spot", Host, Cloud, OnlyA, Never, false,
+    CloudSpot = 98: "cloud-spot", Host, Cloud, OnlyA, Never, false, [Cloud],
         |draw| draw.cloud_instance(|nth| CloudFault::Reclaim { nth }),
         FaultAction::Cloud(CloudFault::Reclaim { .. }),
-    CloudUpgrade = 99: "cloud-upgrade", Host, Cloud, OnlyA, Never, false,
+    CloudUpgrade = 99: "cloud-upgrade", Host, Cloud, OnlyA, Never, false, [Cloud Versions],
         |draw| draw.cloud_zone(&[
             |zone| CloudFault::NewTemplate { zone }, |zone| CloudFault::ReplaceGroup { zone },
         ]),
         FaultAction::Cloud(CloudFault::NewTemplate { .. } | CloudFault::ReplaceGroup { .. }),
-    Restart = 35: "restart", Process, Members, Neither, Signals, false,
+    Restart = 35: "restart", Process, Members, Neither, Signals, false, [Processes],
         Draw::restart, FaultAction::Restart { .. },
-    NodeRestart = 36: "node-restart", Process, Nodes, Neither, Signals, false,
+    NodeRestart = 36: "node-restart", Process, Nodes, Neither, Signals, false, [Processes],
         Draw::node_restart, FaultAction::Restart { .. },
     /// A minority of the members that is cut off, dead or stopped until the trial ends, and never healed. Occurs at
     /// most once in a trial, and is generated by [`freeze`](crate::freeze).
-    Frozen = 50: "frozen", Process, Members, Both, Never, true,
+    Frozen = 50: "frozen", Process, Members, Both, Never, true, [],
         |_| {},
         FaultAction::Partition { cut: Cut::Symmetric, .. } | FaultAction::Pause { .. } | FaultAction::PowerLoss { .. }
             | FaultAction::Kill { .. },
     /// Only the [matrix](crate::matrix) and scenario files have it.
-    WebhookHang = 78: "webhook-hang", Api, Nodes, OnlyA, Never, false,
+    WebhookHang = 78: "webhook-hang", Api, Nodes, OnlyA, Never, false, [Webhooks],
         |_| {}, FaultAction::Webhook { .. },
-    CpuSlow = 79: "cpu-slow", Process, Nodes, OnlyA, Never, false,
+    CpuSlow = 79: "cpu-slow", Process, Nodes, OnlyA, Never, false, [Cpu],
         Draw::cpu_slow, FaultAction::SlowCpu { .. },
     /// Many nodes lose their connections to the servers at once, again and again.
-    ReconnectStorm = 80: "reconnect-storm", Api, Nodes, OnlyA, Never, false,
+    ReconnectStorm = 80: "reconnect-storm", Api, Nodes, OnlyA, Never, false, [Connections NoLoad],
         Draw::reconnect_storm, FaultAction::Reconnect { .. },
     /// A planned shutdown of a node. Only scenario files have it.
-    NodeShutdown = 81: "node-shutdown", Host, Nodes, OnlyA, Never, false,
+    NodeShutdown = 81: "node-shutdown", Host, Nodes, OnlyA, Never, false, [NoShutdown],
         Draw::node_shutdown, FaultAction::Shutdown { .. },
     /// Only the [matrix](crate::matrix) and scenario files have it.
-    RulesFlush = 82: "rules-flush", Link, Nodes, OnlyA, Never, false,
+    RulesFlush = 82: "rules-flush", Link, Nodes, OnlyA, Never, false, [Rules],
         Draw::rules_flush, FaultAction::Flush { .. },
+    /// A cut between two sets of hosts, which both still reach all others.
+    PartitionBetween = 83: "partition-between", Link, Members, Both, Never, true, [Links],
+        Draw::partition_between, FaultAction::Partition { cut: Cut::Between(_), .. },
 }
 
 impl Kind {
@@ -414,12 +426,15 @@ impl Kind {
 
     /// Returns whether a swarm can draw this kind.
     pub fn is_drawn(self) -> bool {
-        !matches!(self, Kind::Frozen | Kind::WebhookHang | Kind::NodeShutdown | Kind::RulesFlush)
+        !matches!(
+            self,
+            Kind::Frozen | Kind::WebhookHang | Kind::NodeShutdown | Kind::RulesFlush | Kind::PartitionBetween
+        )
     }
 
     /// Returns whether a fault of this kind is load that clients cause.
     pub fn is_load(self) -> bool {
-        matches!(self, Kind::ApiOverload | Kind::ReconnectStorm)
+        self.breaks(Assumption::NoLoad, None)
     }
 
     /// Returns whether a fault of this kind is never healed.

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 pub mod aim;
+mod assumption;
 mod cloud;
 mod component;
 mod consequences;
@@ -21,6 +22,7 @@ mod draw;
 mod example;
 mod kind;
 mod lasting;
+mod long;
 pub mod matrix;
 mod members;
 mod membership;
@@ -28,12 +30,16 @@ mod nodes;
 mod parts;
 pub mod storm;
 mod writes;
+pub use assumption::Assumption;
 pub use cloud::CloudFault;
 pub use component::{Component, Informer};
-pub use consequences::{Harm, Work, consequences, harm};
+pub use consequences::{
+    Harm, MILD_DELAY_NS, MILD_DISK_SLOWDOWN, MILD_LOSS_PERMILLE, MILD_STALL_NS, Work, consequences, harm,
+};
 pub use draw::{Hosts, MOMENTS, Swarm, draw};
 pub use kind::{FaultAction, Kind, Needs, Real, Row, Scope, Simulators};
 pub use lasting::lasting;
+pub use long::{Failover, prolong};
 pub use members::freeze;
 pub use membership::MembershipFault;
 pub use storm::{Storm, Strike};
@@ -215,6 +221,8 @@ pub enum Cut {
     /// majority. In a ring of three, where all would be neighbours, the first reaches both others, as with
     /// [`Cut::Bridge`]. Clients reach all members.
     Ring,
+    /// The targets and these hosts cannot reach each other. Both reach all others, and both count as hit.
+    Between(Target),
 }
 
 /// The requests of a flood, for the idle objects of its scenario.

@@ -21,6 +21,15 @@ pub const SCENARIO: &str = "lasting-faults";
 pub const FAULT_NS: Ns = 15 * SECOND;
 /// Time at which a node is lost, too. A Lease has expired by then.
 pub const LOSS_NS: Ns = 40 * SECOND;
+/// Start of the second fault of a [pair](second_fault). Other servers have taken over from the first by then.
+const SECOND_FAULT_NS: Ns = 30 * SECOND;
+
+/// Servers of a trial with a pair of faults: a majority remains.
+pub const PAIR_SERVERS: u32 = 5;
+
+/// Id of the second fault, above those of any cell.
+const SECOND_FAULT_ID: u32 = 100;
+
 /// The node that [`Role::Node`] hits, whose zone [`Role::Zone`] hits.
 pub const SICK_NODE: u32 = 0;
 /// The node that is lost. It is in another zone.
@@ -192,6 +201,7 @@ pub const REASONS: &[(&str, &[Kind])] = {
         ("if it never ends, it is `node-kill`", &[NodeRestart, NodeCrashPoint, ProxyCrashPoint]),
         ("if it never ends, it is a part of `link-hold`", &[LinkUnclog]),
         ("with three servers, it is another row", &[PartitionMinority, PartitionRing, PartitionPrimaries, Frozen]),
+        ("it is a part of `partition-one` or `node-partition`", &[PartitionBetween]),
         ("it is `pods-lag` or `kind-lag` on other caches", &[WorkloadLag, CacheSkew]),
         ("leaves no majority that could heal", &[PartitionMajority]),
         ("every cell has it", &[NodeLost]),
@@ -221,6 +231,22 @@ pub fn sick_server(permille: u32, seed: u64, hosts: Hosts, faults_ns: Ns) -> Opt
     let fits = |cell: &Cell| cell.role.is_one_server() && cell.row.kind.row().scope != Scope::Clock;
     let cell = draw.take(&mut cells().filter(fits).collect());
     Some(cell.fault(draw.next_id(), draw.between(faults_ns / 2, faults_ns), hosts))
+}
+
+/// Returns the lasting fault of one server that joins a seed's cell on [`PAIR_SERVERS`] servers. Seeds have one in
+/// every second pass through the cells, unless the cell has already hit all servers.
+pub fn second_fault(seed: u64) -> Option<Fault> {
+    let first = Cell::of(seed);
+    let pass = seed.saturating_sub(1) / cells().count() as u64;
+    if pass.is_multiple_of(2) || first.role == Role::AllServers || first.row.kind.is_load() {
+        return None;
+    }
+    let mut draw = Draw::new(Kind::Frozen, stream_seed(seed, "second fault"), Hosts::default(), 0);
+    // A fault often has a cause that the next leader meets too.
+    let is_same = first.role.is_one_server() && draw.chance(300);
+    let fits = |cell: &Cell| cell.role.is_one_server() && !cell.row.kind.is_load();
+    let second = if is_same { first } else { draw.take(&mut cells().filter(fits).collect()) };
+    Some(second.fault(SECOND_FAULT_ID, SECOND_FAULT_NS, Hosts::default()))
 }
 
 impl Cell {

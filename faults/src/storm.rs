@@ -10,6 +10,7 @@
 
 use crate::aim::{Host, Situation, Topology, resolve};
 use crate::{Actor, Fault, Kind, Ns, Pods, Schedule, Target, Trigger};
+use crate::{Cut, FaultAction};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -227,10 +228,18 @@ impl<E> Storm<E> {
             return None;
         }
         let situation = Situation { marked: host, ..cluster.situation() };
-        let hosts = match fault.what.target() {
+        let mut hosts = match fault.what.target() {
             Target::Pods(pods) => Some(cluster.nodes_of(fault.id, pods)).filter(|nodes| !nodes.is_empty())?,
             target => resolve(target, &situation, self.topology),
         };
+        if let FaultAction::Partition { cut: Cut::Between(others), .. } = &fault.what {
+            let others = resolve(others, &situation, self.topology);
+            hosts.retain(|host| !others.contains(host));
+            if hosts.is_empty() {
+                return None;
+            }
+            hosts.extend(others);
+        }
         let Impact { effect, disabled, severed } = cluster.begin(&fault, &hosts, self.topology)?;
         let strike = Strike {
             fault: fault.id,

@@ -1,12 +1,16 @@
-//! The reasons why trials that held prove less than they seem to: a fault that never fired, or an outage that nothing
-//! judged. Each gives exit code 14.
+//! The reasons why trials that held prove less than they seem to: a fault that never fired, or missing evidence that the
+//! cluster worked at the end. Each gives exit code 14, unless the scenario accepts it or a drawn fault explains it.
 
+use crate::Summary;
 use crate::healing::seconds;
 use crate::triage::counted;
 use faults::{Fault, Target, Trigger};
-use record::{Availability, CONVERGE_NS, Ns, Outage, PROGRESS_NS, Probe, ProbeOutage, Record, Recovery, Strike};
+use record::{
+    Availability, CONVERGE_NS, Ns, Outage, PROGRESS_NS, Probe, ProbeOutage, Record, Recovery, Strike, Unproven,
+    UnprovenCause,
+};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The gaps of some trials, by their cause. A cause names its scenario, so that those of a night stay apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,11 +48,6 @@ impl Gaps {
         if let Some(needed_ns) = record.outages.iter().filter_map(|it| needed_calm_ns(record, it)).max() {
             let cause = format!("the calm phase was too short to judge an outage that may take {}", seconds(needed_ns));
             self.note(record, &cause, "set `calm_seconds` higher than that", false);
-        }
-        for availability in &record.cluster.availability {
-            let Some(remedy) = remedy_for_open_outage(record, availability) else { continue };
-            let cause = format!("an outage of {} was still open and unjudged at the end", availability.probe.name());
-            self.note(record, &cause, remedy, false);
         }
     }
 
@@ -99,9 +98,47 @@ impl Gaps {
         for (cause, more) in &other.0 {
             let gap = self.0.entry(cause.clone()).or_insert_with(|| Gap { trials: 0, ..more.clone() });
             gap.trials += more.trials;
-            gap.lowest_seed = gap.lowest_seed.min(more.lowest_seed);
+            if more.lowest_seed < gap.lowest_seed {
+                gap.lowest_seed = more.lowest_seed;
+                gap.remedy.clone_from(&more.remedy);
+            }
             gap.is_closed |= more.is_closed;
         }
+    }
+}
+
+impl Summary {
+    /// Adds the missing evidence of a trial that has not failed. Returns whether some of it is not accepted.
+    pub(crate) fn add_unproven(&mut self, record: &Record) -> bool {
+        let (accepted, missing): (Vec<_>, Vec<_>) =
+            record.unproven.iter().partition(|it| record.config.accepted.contains(&it.subject));
+        let cause = |all: &[&Unproven]| {
+            format!("{} did not work at the end", Vec::from_iter(all.iter().map(|it| it.subject.as_str())).join(", "))
+        };
+        if let Some(first) = accepted.first() {
+            self.tolerated.note(
+                record,
+                &cause(&accepted),
+                &format!("{}. The file accepts that", first.obstacle),
+                false,
+            );
+        }
+        let Some(first) = missing.iter().min_by_key(|it| it.cause) else { return false };
+        let lasting = Vec::from_iter(record.strikes.iter().filter(|it| record.never_ends(it)));
+        let is_drawn = !lasting.is_empty()
+            && !written_faults(record).any(Fault::outlasts)
+            && missing.iter().all(|it| it.cause != UnprovenCause::Application);
+        let kinds = Vec::from_iter(BTreeSet::from_iter(lasting.iter().map(|it| it.kind.name()))).join(", ");
+        let accept = format!("`accept = {:?}`", Vec::from_iter(record.unproven.iter().map(|it| &it.subject)));
+        let remedy = match first.cause {
+            _ if is_drawn => format!("The seed has drawn a fault that never ends ({kinds})"),
+            UnprovenCause::LastingFault => format!("End the fault ({kinds}) with `for`, or write {accept}"),
+            UnprovenCause::Application | UnprovenCause::Unexplained => format!("If that is intended, write {accept}"),
+            UnprovenCause::ShortTrial => "Raise `calm_seconds` until it works or exceeds its bound".to_owned(),
+        };
+        let gaps = if is_drawn { &mut self.tolerated } else { &mut self.gaps };
+        gaps.note(record, &cause(&missing), &format!("{}. {remedy}", first.obstacle), false);
+        true
     }
 }
 
@@ -111,7 +148,7 @@ fn needed_calm_ns(record: &Record, outage: &Outage) -> Option<Ns> {
         Recovery::Election => PROGRESS_NS,
         Recovery::Failover | Recovery::PodsReady | Recovery::Controllers | Recovery::Traffic => CONVERGE_NS,
     };
-    let is_open = outage.until_ns.is_none() && !never_ends(record, record.strikes.get(outage.strike)?);
+    let is_open = outage.until_ns.is_none() && !record.never_ends(record.strikes.get(outage.strike)?);
     let is_short = record.ended_ns < record.last_healed_ns() + needed_ns;
     (is_open && is_short && !lacks_servers_for_good(record)).then_some(needed_ns)
 }
@@ -122,7 +159,7 @@ fn lacks_servers_for_good(record: &Record) -> bool {
     writes.any(|probe| probe.outages.iter().any(|outage| is_excused_for_good(record, probe, outage)))
 }
 
-fn written_faults(record: &Record) -> impl Iterator<Item = &Fault> {
+pub(crate) fn written_faults(record: &Record) -> impl Iterator<Item = &Fault> {
     record.config.rules.iter().filter(|_| record.config.faults).flat_map(|it| &it.strikes)
 }
 
@@ -130,35 +167,14 @@ fn written_faults(record: &Record) -> impl Iterator<Item = &Fault> {
 fn unreached_bound_ns(record: &Record, strike: &Strike) -> Option<Ns> {
     let bound_ns =
         record.cluster.availability.iter().filter_map(|it| it.probe.guarantee().guaranteed().bound_ns).max()?;
-    (never_ends(record, strike) && record.ended_ns <= strike.from_ns + bound_ns).then_some(bound_ns)
-}
-
-/// Returns a remedy if a probe has an open outage that nothing judged. The matrix shows those that are excused for good
-/// as its limits.
-fn remedy_for_open_outage(record: &Record, availability: &Availability) -> Option<&'static str> {
-    let guarantee = availability.probe.guarantee();
-    let has_failed = record.verdicts.iter().any(|it| it.guarantee == guarantee && !it.violations.is_empty());
-    availability.outages.iter().filter(|it| it.is_open && !has_failed).find_map(|outage| {
-        if !is_excused_for_good(record, availability, outage) {
-            return Some("raise `calm_seconds` until it ends or exceeds its bound");
-        }
-        written_faults(record)
-            .any(Fault::outlasts)
-            .then_some("let the faults end, or spare a majority of the servers and a node")
-    })
+    (record.never_ends(strike) && record.ended_ns <= strike.from_ns + bound_ns).then_some(bound_ns)
 }
 
 /// Returns whether an outage is open, and its end is excused under a fault that never ends.
 pub(crate) fn is_excused_for_good(record: &Record, availability: &Availability, outage: &ProbeOutage) -> bool {
     outage.is_open
         && availability.excused.last().is_some_and(|(_, until_ns)| *until_ns >= outage.until_ns)
-        && record.strikes.iter().any(|it| never_ends(record, it))
-}
-
-/// Returns whether a fault is meant to stay. Without a calm phase, an ordinary one can last until the end, too.
-fn never_ends(record: &Record, strike: &Strike) -> bool {
-    let fault = record.schedule.faults.iter().find(|it| it.id == strike.fault);
-    strike.is_frozen(record.ended_ns) && fault.is_none_or(Fault::outlasts)
+        && record.strikes.iter().any(|it| record.never_ends(it))
 }
 
 #[cfg(test)]
@@ -208,16 +224,27 @@ mod tests {
     }
 
     #[test]
-    fn an_open_outage_must_fail_or_be_excused_by_a_fault_that_never_ends() {
-        for (judged_s, until_ns, expected) in [(10, S, 14), (10, FOREVER_NS, 14), (0, S, 14), (0, FOREVER_NS, 0)] {
-            let mut trial = probed(1);
-            trial.strikes[0].until_ns = until_ns;
-            outage(&mut trial, Probe::Call, 90..100, judged_s);
-            assert_eq!(code(&[&trial]), expected);
-            assert_eq!(Summary::of(&trial, 1).open_excused().is_some(), expected == 0);
-            violated(&mut trial, Probe::Call.guarantee(), S, "late");
-            assert!(Summary::of(&trial, 1).gaps.is_empty());
-        }
+    fn missing_evidence_fails_a_run_unless_it_is_accepted_or_its_fault_was_drawn() {
+        let mut trial = written(Trigger::At(S), true);
+        trial.strikes[0].until_ns = FOREVER_NS;
+        trial.schedule.faults[0].for_ns = FOREVER_NS;
+        trial.config.rules.as_mut().unwrap().strikes[0].for_ns = FOREVER_NS;
+        let obstacle = "no pod is created".to_owned();
+        trial.unproven.push(Unproven { subject: "new pods".into(), obstacle, cause: UnprovenCause::LastingFault });
+        let result = |trial: &Record| {
+            let summary = Summary::of(trial, 1);
+            assert_eq!(summary.verdict("", &|_| String::new()).contains("no pod is created"), summary.failed() == 0);
+            (exit_code(&summary), summary.held, summary.unproven)
+        };
+        assert_eq!(result(&trial), (14, 0, 1));
+        trial.config.accepted = vec!["new pods".into()];
+        assert_eq!(result(&trial), (0, 1, 0));
+        trial.config.accepted = vec!["nodes".into()];
+        assert_eq!(result(&trial), (14, 0, 1));
+        trial.config.rules = None;
+        assert_eq!(result(&trial), (0, 0, 1));
+        violated(&mut trial, Probe::Pod.guarantee(), S, "late");
+        assert_eq!(result(&trial), (11, 0, 0));
     }
 
     #[test]

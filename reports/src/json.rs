@@ -18,6 +18,7 @@ struct Facts<'a> {
     probes: BTreeMap<Probe, Probed>,
     trials: u64,
     held: u64,
+    unproven: u64,
     failed: u64,
     crashed: u64,
     diverged: u64,
@@ -26,6 +27,9 @@ struct Facts<'a> {
     guarantees_total: usize,
     /// Faults that never fired and outages that nothing judged, as sentences.
     gaps: Vec<String>,
+    /// Missing evidence that fails no run, and the requests to an application, as sentences.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
     distributions: BTreeMap<String, Figures>,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     assumptions: &'a BTreeSet<String>,
@@ -118,13 +122,15 @@ impl Summary {
             probes: self.probes.iter().map(|(probe, tally)| (*probe, probed(*probe, *tally))).collect(),
             trials: self.trials,
             held: self.held,
-            failed: self.trials - self.held,
+            unproven: self.unproven,
+            failed: self.failed(),
             crashed: self.crashed,
             diverged: self.diverged,
             exit_code: crate::exit_code(self),
             guarantees_judged: self.guarantees_judged(),
             guarantees_total: self.guarantees_total(),
             gaps: self.gaps.sentences(),
+            notes: self.notes(),
             distributions: self.figures(),
             assumptions: &self.assumptions,
             guarantees: self.applicable_guarantees().map(row).collect(),

@@ -15,7 +15,7 @@ impl Report<'_> {
     /// Returns the content of `summary.md`.
     pub fn markdown(&self) -> String {
         let mut out = format!("## {}\n\n", md(&self.headline()));
-        let gaps = self.summary.gaps.sentences().into_iter().map(Block::Text);
+        let gaps = self.summary.gaps.sentences().into_iter().chain(self.summary.notes()).map(Block::Text);
         out += &blocks::markdown(&gaps.chain(self.summary.probe_blocks()).collect::<Vec<_>>());
         out.extend(self.summary.matrix().map(|grid| grid.markdown()));
         self.figures(&mut out);

@@ -46,6 +46,9 @@ impl ProbeTally {
     pub(crate) fn of(record: &Record, availability: &Availability) -> Self {
         let Availability { probe, outages, excused } = availability;
         let seed = Reverse(record.seed);
+        // A written fault that stays is often the last step, and so begins as the fault phase ends.
+        let stays = crate::gaps::written_faults(record).any(faults::Fault::outlasts);
+        let fault_phase_ns = if stays { record.ended_ns } else { record.healed_ns };
         let whole = |it: &ProbeOutage| Longest { ns: it.until_ns - it.from_ns, is_open: it.is_open, seed };
         let unexcused = |it: &ProbeOutage| Longest { ns: it.judged_ns, is_open: false, seed };
         let attempts = || record.cluster.probes.iter().filter(|it| it.probe == *probe);
@@ -54,8 +57,8 @@ impl ProbeTally {
             longest_unexcused: outages.iter().map(unexcused).filter(|it| it.ns > 0).max(),
             attempts: attempts().count() as u64,
             failed_attempts: attempts().filter(|it| it.result.is_err()).count() as u64,
-            excused_ns: excused.iter().map(|(from, until)| record.healed_ns.min(*until).saturating_sub(*from)).sum(),
-            fault_phase_ns: record.healed_ns,
+            excused_ns: excused.iter().map(|(from, until)| fault_phase_ns.min(*until).saturating_sub(*from)).sum(),
+            fault_phase_ns,
             open_excused: outages.iter().filter(|it| is_excused_for_good(record, availability, it)).count() as u64,
         }
     }

@@ -10,6 +10,7 @@ use crate::gaps::Gaps;
 use crate::grid::Grid;
 use crate::healing::{self, Healing};
 use crate::probes::{self, ProbeTally};
+use crate::requests::{self, RequestTally};
 use faults::{Needs, Simulators};
 use record::{
     Answer, Callee, GUARANTEES, Guarantee, GuaranteeRow, Kind, Ns, Observation, Operation, Outcome, Probe, Record,
@@ -30,8 +31,11 @@ const MAX_KEPT: usize = 20;
 pub struct Summary {
     /// Trials, including those that crashed.
     pub trials: u64,
-    /// Trials in which every guarantee held and nothing panicked.
+    /// Trials in which every guarantee held, nothing panicked, and the cluster worked at the end.
     pub held: u64,
+    /// Trials that did not fail, but lack the evidence that the cluster worked, or are limits of the matrix.
+    #[serde(default)]
+    pub unproven: u64,
     /// Trials in which product code panicked or whose process died.
     pub crashed: u64,
     /// Seeds that gave different results when repeated.
@@ -81,6 +85,12 @@ pub struct Summary {
     /// Faults that never fired, and outages that nothing judged.
     #[serde(default)]
     pub gaps: Gaps,
+    /// Missing evidence that a scenario accepts, or that a drawn fault explains.
+    #[serde(default)]
+    pub tolerated: Gaps,
+    /// The requests to each Service and Ingress of an application.
+    #[serde(default)]
+    pub requests: BTreeMap<String, RequestTally>,
     /// Outages and times to heal over the seeds, by name.
     #[serde(default)]
     pub distributions: BTreeMap<String, Distribution>,
@@ -176,7 +186,12 @@ impl Summary {
     pub fn add(&mut self, record: &Record, cpu_ns: u64) {
         self.trials += 1;
         let failure = Failure::first_of(record);
-        self.held += u64::from(failure.is_none());
+        if failure.is_none() {
+            let is_unproven = self.add_unproven(record) || crate::grid::is_limit(record);
+            self.unproven += u64::from(is_unproven);
+            self.held += u64::from(!is_unproven);
+        }
+        requests::add(&mut self.requests, record);
         self.crashed += u64::from(!record.panics.is_empty());
         for verdict in &record.verdicts {
             let tally = self.guarantees.entry(verdict.guarantee).or_default();
@@ -228,6 +243,11 @@ impl Summary {
     pub fn merge(&mut self, other: &Self) {
         self.trials += other.trials;
         self.held += other.held;
+        self.unproven += other.unproven;
+        self.tolerated.merge(&other.tolerated);
+        for (name, more) in &other.requests {
+            self.requests.entry(name.clone()).or_default().merge(more);
+        }
         self.crashed += other.crashed;
         self.diverged += other.diverged;
         for (guarantee, more) in &other.guarantees {
@@ -280,6 +300,16 @@ impl Summary {
         self.keep_the_lowest();
     }
 
+    /// Returns the number of trials that failed.
+    pub fn failed(&self) -> u64 {
+        self.trials - self.held - self.unproven
+    }
+
+    /// Returns the sentences about an application's requests, and about missing evidence that fails no run.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        self.tolerated.sentences().into_iter().chain(requests::sentences(&self.requests)).collect()
+    }
+
     fn exempt(&mut self, vantage: record::Vantage) {
         for (id, exemption) in GUARANTEES.iter().filter_map(|row| Some((row.id, vantage.exemption(row.id)?))) {
             self.exemptions.insert(id, exemption.to_string());
@@ -297,9 +327,9 @@ impl Summary {
     /// Excludes the untested failover guarantees that more trials would not test either: those whose time limit the
     /// trials do not reach, and those that need a change of leader or a cluster without other faults.
     pub fn leave_out_untestable_failover(&mut self) {
-        use Guarantee::{C107, C108, C109, C110, C111, C116, C117, C118, C119};
+        use Guarantee::{C107, C108, C109, C110, C111, C116, C117, C118, C119, C128};
         let mut untested = self.vacuous();
-        untested.retain(|id| [C107, C108, C109, C110, C111, C116, C117, C118, C119].contains(id));
+        untested.retain(|id| [C107, C108, C109, C110, C111, C116, C117, C118, C119, C128].contains(id));
         self.leave_out(&untested, "these need one fault at a time, and C110 the fast preset");
         if self.vacuous().contains(&Guarantee::C38) && self.simulated_ns < self.trials * record::FAILOVER_NS {
             self.leave_out(&[Guarantee::C38], "these trials are shorter than the failover of a node");
@@ -333,7 +363,7 @@ impl Summary {
             Scope::Scripts => false,
             Scope::Tests => tests,
             Scope::Cloud => self.has_cloud(),
-            Scope::Operations | Scope::Application => self.guarantees.contains_key(&g.id),
+            Scope::Operations | Scope::Application | Scope::Inspection => self.guarantees.contains_key(&g.id),
             _ if self.has_only_operations() => false,
             // Conformance tests, applications and the users of a cloud exercise only part of the orchestrator, and its
             // store only indirectly.
@@ -568,6 +598,7 @@ pub(crate) mod tests {
             themed: false,
             steps: None,
             application: None,
+            accepted: Vec::new(),
         };
         Record {
             build: "test".into(),

@@ -81,7 +81,7 @@ const MAX_NAMED_MARKS: usize = 20;
 
 fn figures(summary: &Summary, colour: bool) -> String {
     let Operations { total, succeeded, refused, unknown, overlapping } = summary.operations;
-    let failed = summary.trials - summary.held;
+    let failed = summary.failed();
     let trials =
         format!("{} ({} held, {failed} failed, {} of them crashed)", summary.trials, summary.held, summary.crashed);
     let operations = format!(

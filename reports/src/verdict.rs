@@ -86,7 +86,11 @@ impl Summary {
     /// Returns the verdict for a terminal, with ANSI colours. `repeat` gives the command that repeats the trial of a
     /// seed.
     pub fn verdict(&self, headline: &str, repeat: &dyn Fn(u64) -> String) -> String {
-        let colour = if exit_code(self) == 0 && self.trials > 0 { GREEN } else { RED };
+        let colour = match exit_code(self) {
+            0 if self.unproven > 0 => BOLD,
+            0 if self.trials > 0 => GREEN,
+            _ => RED,
+        };
         if self.trials == 0 {
             return line(colour, headline);
         }
@@ -118,17 +122,19 @@ impl Summary {
 
     /// Returns the overall result in one line.
     pub fn headline(&self) -> String {
-        let Self { trials, held, .. } = *self;
+        let Self { trials, held, unproven, .. } = *self;
         let result = match exit_code(self) {
             0 if trials == 0 => return "No trial was run".to_owned(),
+            0 | 14 if unproven > 0 && trials == 1 => "The trial is unproven".to_owned(),
+            0 | 14 if unproven > 0 => format!("{held} of {trials} trials held, {unproven} unproven"),
             0 if trials == 1 => "The trial held".to_owned(),
             0 => format!("All {trials} trials held"),
             14 if trials == 1 => "The trial held, but not everything was tested".to_owned(),
             14 if !self.gaps.is_empty() => format!("All {trials} trials held, but not everything was tested"),
             14 => format!("All {trials} trials held, but at least one guarantee was never tested"),
-            _ if held == trials => format!("All {trials} trials held, but two runs of the same seed differed"),
+            _ if self.failed() == 0 => format!("All {trials} trials held, but two runs of the same seed differed"),
             _ if trials == 1 => "The trial failed".to_owned(),
-            _ => format!("{} of {trials} trials failed", trials - held),
+            _ => format!("{} of {trials} trials failed", self.failed()),
         };
         format!("{result}; {}", self.judged())
     }
@@ -146,9 +152,10 @@ impl Summary {
         self.subjects().iter().map(|(_, it)| it.held.len() + it.failed.len() + it.not_judged.len()).sum()
     }
 
-    /// Lists the gaps if they set the exit code. Otherwise the failures need the space.
+    /// Lists the gaps and the notes, unless failures need the space.
     fn gap_lines(&self) -> Vec<String> {
-        let gaps = if exit_code(self) == 14 { self.gaps.sentences() } else { Vec::new() };
+        let has_room = matches!(exit_code(self), 0 | 14);
+        let gaps = if has_room { [self.gaps.sentences(), self.notes()].concat() } else { Vec::new() };
         let more =
             (gaps.len() > MAX_FAILURES).then(|| format!("  and {} more in the report", gaps.len() - MAX_FAILURES));
         gaps.iter().take(MAX_FAILURES).map(|it| format!("  {}", printable(it))).chain(more).collect()
@@ -232,7 +239,7 @@ impl Summary {
     /// Names the failing seeds that are not among the examples.
     fn other_failures(&self) -> Option<String> {
         let mut seeds: BTreeSet<u64> = self.failing.values().flatten().copied().collect();
-        let more = if self.trials - self.held > seeds.len() as u64 { " …" } else { "" };
+        let more = if self.failed() > seeds.len() as u64 { " …" } else { "" };
         for (seed, _) in self.examples() {
             seeds.remove(&seed);
         }
@@ -254,13 +261,10 @@ impl Summary {
     /// Returns the results of each subject that these trials have, those with failures first.
     pub(crate) fn subjects(&self) -> Vec<(Subject, Results)> {
         let applicable = GUARANTEES.iter().filter(|row| match row.scope {
-            Scope::Store | Scope::Cluster if self.has_only_applications() => {
-                self.guarantees.get(&row.id).is_some_and(|it| it.held + it.failed > 0)
-            }
             Scope::Store => !self.has_only_operations(),
             Scope::Scripts => false,
             Scope::Cluster => self.clusters.is_some(),
-            Scope::Tests | Scope::Cloud | Scope::Operations | Scope::Application => {
+            Scope::Tests | Scope::Cloud | Scope::Operations | Scope::Application | Scope::Inspection => {
                 self.guarantees.contains_key(&row.id)
             }
         });

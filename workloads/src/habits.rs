@@ -41,7 +41,7 @@ impl<'a> Habits<'a> {
             Odds::Light(permille) => (permille, false),
             Odds::Busy(permille) => (permille, true),
             Odds::Extension => (self.config.cluster.as_ref().map_or(0, |it| it.extensions_permille), true),
-            Odds::Named => return false,
+            Odds::Named => return habit == Habit::Stranded && self.config.failover(self.seed).is_some(),
         };
         let mut random = stream(self.seed, &format!("habit {}", row.name.replace('-', " ")), 0);
         if let Some(theme) = Theme::of(self.config, self.seed).filter(|_| Theme::any_has(habit)) {

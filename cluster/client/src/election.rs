@@ -19,6 +19,11 @@ const TAKEOVER_BACKOFF: Duration = Duration::from_secs(4);
 /// Time for which a leader must last, for each of those terms, until they are forgotten.
 const SETTLED_TERM: Duration = Duration::from_secs(10);
 
+/// Time in which another candidate takes a Lease once it knows that it may.
+const HEAD_START: Duration = Duration::from_millis(300);
+/// Most stalled terms that count. Each delays the election if no better candidate is left.
+const MAX_STALLS: u32 = 2;
+
 /// The last observed state of a Lease.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Observed {
@@ -93,6 +98,14 @@ pub(crate) fn decide(observed: &Observed, now: Duration, wall: Timestamp, config
     let transitions = spec.lease_transitions.unwrap_or_default().saturating_add(1).max(floor);
     let spec = LeaseSpec { strategy: spec.strategy, ..held(config, wall, wall, transitions) };
     Action::Take(Lease { metadata, spec: Some(spec) })
+}
+
+/// Returns the time for which a candidate leaves a free Lease to the others, after `stalls` terms without progress.
+/// They all learn at once of a holder that is gone, but of anything else only within `poll_interval`.
+pub(crate) fn head_start(observed: &Observed, stalls: u32, poll_interval: Duration) -> Duration {
+    let holder = observed.lease.as_ref().and_then(|lease| lease.spec.as_ref()?.holder_identity.as_deref());
+    let is_gone = holder.and_then(host_of).is_some_and(|host| observed.gone_hosts.contains(host));
+    stalls.min(MAX_STALLS) * if is_gone { HEAD_START } else { HEAD_START + poll_interval }
 }
 
 fn host_of(identity: &str) -> Option<&str> {

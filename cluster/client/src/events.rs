@@ -30,7 +30,10 @@ const MAX_TRACKED: usize = 4096;
 /// Burst size of the rate limit per object, as in Kubernetes.
 const BURST: u32 = 25;
 /// Time after which an object may have another event, as in Kubernetes.
-const REFILL_INTERVAL: Duration = Duration::from_secs(300);
+fn refill_interval() -> Duration {
+    rt::knobs::timer("event refill", Duration::from_secs(300))
+}
+
 /// Longest message that the API allows.
 const MAX_MESSAGE_BYTES: usize = 1024;
 /// Longest part of an object's name that is used in its events' names: 253 less a dot and 20 digits.
@@ -213,10 +216,10 @@ impl Aggregator {
         }
         let bucket = self.buckets.entry(key).or_insert(Bucket { tokens: BURST, refilled: now, used });
         bucket.used = used;
-        let periods = now.saturating_sub(bucket.refilled).as_secs() / REFILL_INTERVAL.as_secs();
+        let periods = now.saturating_sub(bucket.refilled).as_secs() / refill_interval().as_secs();
         let periods = u32::try_from(periods).unwrap_or(u32::MAX);
         bucket.tokens = bucket.tokens.saturating_add(periods).min(BURST);
-        bucket.refilled += REFILL_INTERVAL.saturating_mul(periods);
+        bucket.refilled += refill_interval().saturating_mul(periods);
         if bucket.tokens == 0 {
             return false;
         }

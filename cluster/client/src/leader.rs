@@ -24,7 +24,9 @@ pub use session::LeaderHandle;
 
 use crate::client::Client;
 use crate::clock::wall;
-use crate::election::{Action, Observed, decide, forget_early_takeovers, is_held, released, renewed, transitions};
+use crate::election::{
+    Action, Observed, decide, forget_early_takeovers, head_start, is_held, released, renewed, transitions,
+};
 use crate::error::Error;
 use crate::fence::{Fence, LeaderDeadline};
 use crate::informer::Informers;
@@ -151,6 +153,8 @@ pub struct Elector {
     /// This process's host. A lease held by an earlier process on it is taken without waiting. Cleared after the first
     /// term, so that two hosts with the same name do not keep taking the Lease from each other.
     host: Option<String>,
+    /// Number of terms that this process has given up for lack of progress since its last healthy one.
+    stalls: u32,
     attempts: telemetry::Attempts,
     /// Records the end of each term, and each term that lasts.
     terms: telemetry::Attempts,
@@ -194,6 +198,7 @@ impl Elector {
             origin: Instant::now(),
             observed: Observed::default(),
             floor: 0,
+            stalls: 0,
             host,
         }
     }
@@ -305,6 +310,12 @@ impl Elector {
             Action::Take(lease) => (lease, false),
             Action::Wait(_) => return Ok(None),
         };
+        if self.stalls > 0 && self.client.servers().may_have_several() {
+            // If another candidate takes the Lease meanwhile, the write below conflicts.
+            sometimes!("a candidate that has stalled yields");
+            let poll_interval = self.config.timing.retry_period * (10 + JITTER_TENTHS) / 10;
+            sleep(head_start(&self.observed, self.stalls, poll_interval)).await;
+        }
         let fence = Fence { namespace: namespace.clone(), name: name.clone(), transitions: transitions(&lease) };
         // The deadline counts from before the request, because the API server may apply it at any time after that.
         let belief = Arc::new(LeaderDeadline::new(Instant::now() + self.config.timing.renew_deadline));
@@ -348,7 +359,11 @@ impl Elector {
                         stalled,
                         "giving up the leader lease for lack of progress"
                     );
+                    self.stalls = self.stalls.saturating_add(1);
                     return TermEnd::Stalled;
+                }
+                if checks.is_healthy() {
+                    self.stalls = 0;
                 }
                 if !checks.is_slow() {
                     pace.succeeded("");
@@ -436,10 +451,6 @@ impl Elector {
         if end == TermEnd::Lost && self.config.takeover.is_some() && self.client.servers().may_have_several() {
             // The others wait for the Lease to expire, so a sick server would always retake it before them.
             sleep(self.config.timing.duration.saturating_sub(self.config.timing.renew_deadline)).await;
-        }
-        if end == TermEnd::Stalled {
-            // With this, the wait is longer than that of any other candidate.
-            sleep(self.config.timing.retry_period * JITTER_TENTHS / 10).await;
         }
         self.pause().await;
     }

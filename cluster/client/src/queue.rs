@@ -67,7 +67,7 @@ impl Item {
     /// the delay is capped at the time since the first refusal.
     fn back_off_refused(&mut self, now: Duration) -> Duration {
         let lasted = now.saturating_sub(*self.refused_since.get_or_insert(now));
-        self.back_off(MAX_FAILURE_DELAY.min(lasted + BASE_FAILURE_DELAY))
+        self.back_off(rt::knobs::timer("key backoff", MAX_FAILURE_DELAY).min(lasted + BASE_FAILURE_DELAY))
     }
 
     fn reset_backoff(&mut self) {

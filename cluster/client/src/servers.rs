@@ -101,7 +101,8 @@ impl Servers {
         Self(Arc::new(Shared { given, is_pinned, failures, state: Mutex::default(), changed: Notify::new() }))
     }
 
-    pub(crate) fn failures(&self) -> &Failures {
+    /// Returns the actions and jobs of the clients that use these servers.
+    pub fn failures(&self) -> &Failures {
         &self.0.failures
     }
 

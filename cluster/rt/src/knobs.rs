@@ -4,13 +4,19 @@
 use crate::random::Random;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Probability that a knob is extreme. Low enough that most knobs are tested while the others have their usual values.
 const EXTREME_PERMILLE: u32 = 300;
 
+/// The extreme of a [`timer`]: it expires twice in the fault phase of a short trial.
+const SHORT_TIMER: Duration = Duration::from_secs(30);
+
 /// The knobs of the simulation that runs on this thread.
+#[derive(Default)]
 struct Drawn {
-    seed: u64,
+    /// `None` if only the knobs given to [`set_extreme`] are extreme.
+    seed: Option<u64>,
     is_extreme: BTreeMap<&'static str, bool>,
 }
 
@@ -24,18 +30,28 @@ pub fn knob<T>(name: &'static str, usual: T, extreme: T) -> T {
     if is_extreme(name) { extreme } else { usual }
 }
 
+/// Returns the [`knob`] of a timer that is too long to expire in most trials.
+pub fn timer(name: &'static str, usual: Duration) -> Duration {
+    knob(name, usual, usual.min(SHORT_TIMER))
+}
+
 fn is_extreme(name: &'static str) -> bool {
     DRAWN.with_borrow_mut(|drawn| {
         drawn.as_mut().is_some_and(|Drawn { seed, is_extreme }| {
-            let choose = || Random::from_seed(*seed ^ crate::hash::fnv64(name)).chance(EXTREME_PERMILLE);
-            *is_extreme.entry(name).or_insert_with(choose)
+            let choose = |seed| Random::from_seed(seed ^ crate::hash::fnv64(name)).chance(EXTREME_PERMILLE);
+            *is_extreme.entry(name).or_insert_with(|| seed.is_some_and(choose))
         })
     })
 }
 
 /// Lets `seed` choose the knobs that are at their extremes on this thread. Call it before the simulated cluster starts.
 pub fn draw(seed: u64) {
-    DRAWN.set(Some(Drawn { seed, is_extreme: BTreeMap::new() }));
+    DRAWN.set(Some(Drawn { seed: Some(seed), is_extreme: BTreeMap::new() }));
+}
+
+/// Sets one knob to its extreme on this thread. Call it after [`draw`], and before the simulated cluster starts.
+pub fn set_extreme(name: &'static str) {
+    DRAWN.with_borrow_mut(|drawn| drawn.get_or_insert_default().is_extreme.insert(name, true));
 }
 
 /// Returns the names of the knobs that were used at their extremes on this thread.

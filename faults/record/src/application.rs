@@ -1,5 +1,6 @@
 //! A user's application in a trial. The crate `drill` reads its manifests, runs it and measures it.
 
+use crate::{Assumption, Unproven};
 use crate::{ClusterEvent, Observation, Record};
 use faults::Ns;
 use serde::{Deserialize, Serialize};
@@ -62,6 +63,30 @@ pub struct ApplicationHistory {
     pub measures: Vec<Measure>,
     /// For each workload and Service, its ready replicas or working endpoints after each change.
     pub counts: Vec<(String, Vec<(Ns, u32)>)>,
+    /// The assumptions of guarantees that its manifests and steps do not meet.
+    #[serde(default)]
+    pub breaks: Vec<Assumption>,
+    /// The workloads that have not healed, and the Services that no client could call.
+    #[serde(default)]
+    pub unproven: Vec<Unproven>,
+    /// The requests to each Service and Ingress.
+    #[serde(default)]
+    pub requests: Vec<Requests>,
+}
+
+/// The requests of all clients to one Service or Ingress.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Requests {
+    /// Such as `Service web`.
+    pub name: String,
+    pub sent: u64,
+    pub failed: u64,
+    /// Further requests that failed only because a hollow container stops with its agent.
+    pub excused: u64,
+    /// The total time in which all requests of one client failed, for the worst client.
+    pub outage_ns: Ns,
+    /// The 99th percentile of the successful requests.
+    pub latency_ns: Ns,
 }
 
 /// An expectation that did not hold.
@@ -104,6 +129,12 @@ impl Record {
         times.extend(self.cluster.sights.iter_mut().map(happened_ns));
         times.extend(self.cluster.writes.iter_mut().flat_map(|it| [&mut it.invoked_ns, &mut it.completed_ns]));
         times.extend(self.cluster.calls.iter_mut().flat_map(|it| [&mut it.invoked_ns, &mut it.completed_ns]));
+        times.extend(self.cluster.probes.iter_mut().flat_map(|it| [&mut it.from_ns, &mut it.until_ns]));
+        times.extend(self.cluster.ready_replicas.iter_mut().map(|(at_ns, _)| at_ns));
+        for probe in &mut self.cluster.availability {
+            times.extend(probe.outages.iter_mut().flat_map(|it| [&mut it.from_ns, &mut it.until_ns]));
+            times.extend(probe.excused.iter_mut().flat_map(|(from_ns, until_ns)| [from_ns, until_ns]));
+        }
         times.into_iter().for_each(|ns| *ns = ns.saturating_sub(origin_ns));
     }
 }

@@ -3,6 +3,7 @@
 //! **Invariant:** no description has a literal or vague bound (`descriptions_take_their_bounds_from_constants`).
 
 use crate::{GuaranteeRow, Ns, Scope};
+use faults::{MILD_DELAY_NS, MILD_DISK_SLOWDOWN, MILD_LOSS_PERMILLE, MILD_STALL_NS};
 
 const SECOND_NS: Ns = 1_000_000_000;
 
@@ -37,17 +38,8 @@ pub const WRONG_CLOCK_S: u64 = 3600;
 /// Largest cluster in which each proxy probes every other node once per second.
 pub const MAX_NODES: u32 = 21;
 
-/// Highest packet loss that must cause no failover.
-pub const MILD_LOSS_PERMILLE: u32 = 50;
-
-/// Longest delay of a link that must cause no failover.
-pub const MILD_DELAY_NS: Ns = 200_000_000;
-
-/// Longest pause or stall of a disk that must cause no failover.
-pub const MILD_STALL_NS: Ns = 500_000_000;
-
-/// Largest slowdown of a disk that must cause no failover.
-pub const MILD_DISK_SLOWDOWN: u32 = 50;
+/// The knob of the time after which a volume is force-detached.
+pub const FORCED_DETACH_KNOB: &str = "unmount timeout";
 
 impl GuaranteeRow {
     /// Returns the full description in Markdown, with the values of its bounds.

@@ -195,6 +195,7 @@ mod tests {
                 themed: false,
                 steps: None,
                 application: None,
+                accepted: Vec::new(),
             },
             faults: vec![
                 fault(1, Kind::Kill, Trigger::At(9), FaultAction::Kill { target: Target::Leader }),

@@ -96,6 +96,9 @@ pub struct ClusterHistory {
     pub ready_replicas: Vec<(Ns, u32)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application: Option<crate::ApplicationHistory>,
+    /// For each epoch of a Lease, as `namespace/name=N`, the last revision that one of its writes created.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub last_writes: BTreeMap<String, i64>,
     /// The user and the program that created each revision. Collected only while the log is kept, and never saved.
     #[serde(skip)]
     pub writers: BTreeMap<i64, String>,

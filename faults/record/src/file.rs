@@ -155,6 +155,7 @@ mod tests {
             themed: false,
             steps: None,
             application: None,
+            accepted: Vec::new(),
         };
         Record {
             build: "b1".into(),

@@ -1,6 +1,6 @@
 //! The types of the [table of guarantees](crate::guarantee_table), and the time bounds of liveness.
 
-use faults::Ns;
+use faults::{Assumption, Ns};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -9,7 +9,7 @@ macro_rules! guarantees {
     (@bound) => { None };
     (@bound $bound:ident) => { Some($bound) };
     ($($(#[doc = $doc:literal])* $id:ident $name:literal $subject:ident $side:ident $(($bound:ident))? $text:literal
-        => $scope:ident $(($check:expr))?;)*) => {
+        => $scope:ident $(($check:expr))? $(assumes [$($assumed:ident)*])? $(marks [$($mark:literal)*])?;)*) => {
         /// The id of a guarantee in code, records and reports.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum Guarantee {
@@ -25,6 +25,8 @@ macro_rules! guarantees {
             side: Side::$side,
             subject: Subject::$subject,
             scope: Scope::$scope,
+            assumes: &[$($(Assumption::$assumed),*)?],
+            marks: &[$($($mark),*)?],
             bound_ns: guarantees!(@bound $($bound)?),
         },)*];
     };
@@ -96,6 +98,17 @@ impl Guarantee {
         &GUARANTEES[self as usize]
     }
 
+    /// Returns one assumption, for a checker whose parts need different ones. Panics unless the row lists it.
+    pub fn assumed(self, assumption: Assumption) -> [Assumption; 1] {
+        assert!(self.assumes().contains(&assumption), "the row of {self} must list {assumption:?}");
+        [assumption]
+    }
+
+    /// Returns all assumptions of the row.
+    pub fn assumes(self) -> &'static [Assumption] {
+        self.guaranteed().assumes
+    }
+
     /// Returns the guarantee with this id, such as `C11b`.
     pub fn find(id: &str) -> Option<Self> {
         GUARANTEES.iter().map(|row| row.id).find(|it| it.to_string() == id)
@@ -130,6 +143,11 @@ pub struct GuaranteeRow {
     pub side: Side,
     pub subject: Subject,
     pub scope: Scope,
+    /// The guarantee is not judged where one of these is broken.
+    pub assumes: &'static [Assumption],
+    /// Marks that show that its mechanism ran. A simulated trial that reaches none of them has not judged it. Empty if
+    /// the checker's own count of cases shows that.
+    pub marks: &'static [&'static str],
     /// Largest allowed value of [`crate::Verdict::largest_ns`]. `None` for a guarantee without a time bound.
     pub bound_ns: Option<Ns>,
 }
@@ -150,6 +168,7 @@ pub enum Subject {
     Scripts,
     Operations,
     Application,
+    Processes,
 }
 
 impl Subject {
@@ -169,6 +188,7 @@ impl Subject {
             Self::Scripts => "scripts",
             Self::Operations => "operations",
             Self::Application => "application",
+            Self::Processes => "processes",
         }
     }
 }
@@ -186,8 +206,10 @@ pub enum Scope {
     Cloud,
     /// The program as an administrator runs it. Checked in the scenario `operations`, which checks nothing else.
     Operations,
-    /// A user's manifests. Checked in scenarios that have some, instead of the guarantees of the orchestrator.
+    /// A user's manifests. Checked in scenarios that have some.
     Application,
+    /// The processes at the end. Checked in simulated trials other than `operations`.
+    Inspection,
     /// Checked by scripts, and in no trial.
     Scripts,
 }

@@ -117,6 +117,11 @@ macro_rules! habit_table {
             Site "site" Busy(100) => network::site::start;
             /// A pod fills the disk of its node, and crashes.
             DiskPressure "disk-pressure" Named => scheduling::scarce_resources::start_disk_pressure;
+            /// A client takes a Lease again and again, and writes with every verb in the epoch that has just ended.
+            DeposedLeaders "deposed-leaders" Light(300) => apiserver::deposed_leaders::start;
+            /// A StatefulSet with a disk, a Job and a DaemonSet run on one node, and their pods are deleted by force
+            /// once it is lost. Squalls with a failover have it too.
+            Stranded "stranded" Named => workloads::stranded::start;
         }
     };
 }

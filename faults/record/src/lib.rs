@@ -21,6 +21,7 @@ mod case;
 mod cloud;
 mod cluster;
 mod configuration;
+mod evidence;
 mod extensions;
 mod file;
 mod guarantee_table;
@@ -43,9 +44,10 @@ pub use case::{CASE_FORMAT, Case, CaseError};
 pub use cloud::*;
 pub use cluster::*;
 pub use configuration::*;
+pub use evidence::*;
 pub use extensions::*;
 pub use faults::matrix::SICK_NODE;
-pub use faults::{Kind, Ns, Strike};
+pub use faults::{Assumption, Kind, Ns, Strike};
 pub use file::{ReadError, read, write, write_whole};
 pub use guarantees::{
     ALARM_NS, CALL_NS, CLOUD_NS, CONVERGE_NS, DISK_EVICTION_NS, ELECTION_NS, FAILOVER_NS, FAIR_NS, FAST_EVICTION_NS,
@@ -123,6 +125,12 @@ pub struct Record {
     /// Outages that the faults caused. Empty until the record is checked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outages: Vec<Outage>,
+    /// The inspection of the processes, which follows `ended_ns`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inspections: Vec<Inspection>,
+    /// Missing evidence, also where the scenario accepts that. Empty until the record is checked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unproven: Vec<Unproven>,
 }
 
 impl Record {
@@ -152,12 +160,41 @@ impl Record {
             panics: Vec::new(),
             verdicts: Vec::new(),
             outages: Vec::new(),
+            inspections: Vec::new(),
+            unproven: Vec::new(),
         }
     }
 
     /// Returns the cell of the matrix that this trial is, if it is one.
     pub fn cell(&self) -> Option<Cell> {
         self.config.is_matrix().then(|| Cell::of(self.seed))
+    }
+
+    /// Returns the action of an injected fault, if the schedule has it.
+    pub fn action(&self, strike: &Strike) -> Option<&faults::FaultAction> {
+        self.schedule.faults.iter().find(|fault| fault.id == strike.fault).map(|fault| &fault.what)
+    }
+
+    /// Returns whether an injected fault breaks one of these assumptions on its hosts.
+    pub fn breaks(&self, strike: &Strike, assumptions: &[Assumption]) -> bool {
+        let action = self.action(strike);
+        assumptions.iter().any(|it| strike.kind.breaks(*it, action))
+    }
+
+    /// Returns whether a fault is meant to stay. Without a calm phase, an ordinary one can last until the end, too.
+    pub fn never_ends(&self, strike: &Strike) -> bool {
+        let fault = self.schedule.faults.iter().find(|it| it.id == strike.fault);
+        strike.is_frozen(self.ended_ns) && fault.is_none_or(Fault::outlasts)
+    }
+
+    /// Returns an assumption of a guarantee that this trial breaks as a whole, so that it cannot be judged.
+    pub fn broken_assumption(&self, guarantee: Guarantee) -> Option<Assumption> {
+        let is_broken = |assumption: &Assumption| {
+            (*assumption == Assumption::NoRestore && !self.membership.restores.is_empty())
+                || (*assumption == Assumption::RecordedRequests && self.config.tests.is_some())
+                || self.cluster.application.as_ref().is_some_and(|it| it.breaks.contains(assumption))
+        };
+        guarantee.assumes().iter().copied().find(is_broken)
     }
 
     /// Returns the time from which no fault is active, except those that last until the end of the trial.
@@ -232,6 +269,9 @@ pub struct Config {
     /// The user's application, if the scenario has manifests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application: Option<Application>,
+    /// The [subjects](Unproven::subject) that need not work at the end.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accepted: Vec<String>,
 }
 
 impl Config {
@@ -243,6 +283,13 @@ impl Config {
     /// Returns true if the seed selects a cell of the [matrix](faults::matrix).
     pub fn is_matrix(&self) -> bool {
         self.scenario == faults::matrix::SCENARIO
+    }
+
+    /// Returns the long loss of a node that some seeds of a themed scenario have, unless it chooses its own faults.
+    pub fn failover(&self, seed: u64) -> Option<faults::Failover> {
+        let is_drawn = self.themed && self.faults && self.rules.is_none() && self.habits.is_none();
+        let cluster = self.cluster.as_ref().filter(|_| is_drawn && self.application.is_none())?;
+        faults::Failover::of(seed, cluster.nodes, self.faults_ns)
     }
 
     /// Returns true if the trial runs only a store.

@@ -9,6 +9,9 @@ pub const PROBE_NAMESPACE: &str = "probes";
 /// Name of the Service that [`Probe::Call`] calls, and of its Deployment.
 pub const PROBE_SERVICE: &str = "called";
 
+/// Name of the Deployment that [`Probe::Pod`] scales.
+pub const PROBE_DEPLOYMENT: &str = "scaled";
+
 /// Something that a user does throughout a trial, to see whether the cluster works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -1,8 +1,8 @@
 //! Checks that the tables of guarantees and user behaviours in the docs match the sources.
 
 use record::bounds::{PROPAGATION_NS, duration};
-use record::{CONVERGE_NS, GUARANTEES, Guarantee, HABITS, Odds, Vantage};
-use std::collections::BTreeMap;
+use record::{Assumption, CONVERGE_NS, GUARANTEES, Guarantee, HABITS, Kind, Odds, Vantage};
+use std::collections::{BTreeMap, BTreeSet};
 use std::{env, fs, path::Path};
 
 /// Compares the tables between a page's markers with these, by name.
@@ -23,14 +23,33 @@ fn check(page: &str, tables: &BTreeMap<&str, String>) {
     }
 }
 
+fn assumptions() -> String {
+    let mut table = "| assumption | meaning | faults that can break it |\n|---|---|---|\n".to_owned();
+    let assumed: BTreeSet<Assumption> = GUARANTEES.iter().flat_map(|row| row.assumes).copied().collect();
+    for assumption in assumed {
+        let (name, meaning) = assumption.describe();
+        let kinds = Kind::TABLE.iter().filter(|kind| kind.breaks(assumption, Some(&kind.example().what)));
+        let kinds = Vec::from_iter(kinds.map(|kind| format!("`{}`", kind.name()))).join(", ");
+        table += &format!("| {name} | {meaning} | {kinds} |\n");
+    }
+    table
+}
+
 #[test]
 fn the_docs_list_every_guarantee() {
     let mut tables = BTreeMap::new();
     for row in GUARANTEES {
-        let line = format!("| {} | {} | {} |\n", row.id, row.name, row.description());
-        *tables.entry(row.subject.name()).or_insert_with(|| "| id | name | guarantee |\n|---|---|---|\n".to_owned()) +=
-            &line;
+        let assumes = Vec::from_iter(row.assumes.iter().map(|it| it.describe().0)).join(", ");
+        let head = || "| id | name | guarantee | assumes |\n|---|---|---|---|\n".to_owned();
+        let line = format!("| {} | {} | {} | {assumes} |\n", row.id, row.name, row.description());
+        *tables.entry(row.subject.name()).or_insert_with(head) += &line;
     }
+    tables.insert("assumptions", assumptions());
+    let mut marks = "| guarantee | is judged only after one of these marks |\n|---|---|\n".to_owned();
+    for row in GUARANTEES.iter().filter(|row| !row.marks.is_empty()) {
+        marks += &format!("| {} | {} |\n", row.id.titled(), row.marks.join("; "));
+    }
+    tables.insert("marks", marks);
     let knowledge = format!(
         "A host can know of a change after {}, unless a fault hit it or the servers within the last {}.\n",
         duration(PROPAGATION_NS),

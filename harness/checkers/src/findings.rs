@@ -42,3 +42,8 @@ impl Findings {
         }
     }
 }
+
+/// Returns the verdict of `check`, or one without tests if the trial as a whole breaks an assumption of the guarantee.
+pub(crate) fn if_assumed(record: &record::Record, guarantee: Guarantee, check: impl FnOnce() -> Verdict) -> Verdict {
+    if record.broken_assumption(guarantee).is_some() { Findings::of(guarantee).verdict() } else { check() }
+}

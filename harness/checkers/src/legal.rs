@@ -77,6 +77,7 @@ pub fn empty() -> Record {
         themed: false,
         steps: None,
         application: None,
+        accepted: Vec::new(),
     };
     Record { build: "test".into(), ..Record::new(config, 0) }
 }

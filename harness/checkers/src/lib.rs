@@ -21,6 +21,7 @@ use table::{CHECKERS, Checker};
 
 mod application;
 mod cluster;
+mod evidence;
 mod findings;
 #[cfg(test)]
 mod history_builder;
@@ -43,6 +44,7 @@ pub fn assess(record: &mut Record) {
     record.outages = assessment.outages;
     record.cluster.availability = assessment.availability;
     record.cluster.ready_replicas = assessment.ready_replicas;
+    record.unproven = evidence::unproven(record);
     record.count_from_origin();
 }
 
@@ -67,9 +69,21 @@ fn assessment(record: &Record) -> Assessment {
         };
         return Assessment { verdicts: CHECKERS.iter().filter_map(verdict).collect(), ..Assessment::default() };
     }
-    if !record.membership.restores.is_empty() {
-        return restores::judge(record);
-    }
+    let mut assessment =
+        if record.membership.restores.is_empty() { of_one_cluster(record) } else { restores::judge(record) };
+    let of_record = CHECKERS.iter().filter_map(|(id, checker)| match checker {
+        Checker::Application(check) | Checker::Inspection(check) => {
+            check(record).map(|verdict| findings::if_assumed(record, *id, || verdict))
+        }
+        _ => None,
+    });
+    assessment.verdicts.extend(of_record);
+    assessment.verdicts.sort_by_key(|verdict| verdict.guarantee);
+    assessment.verdicts.iter_mut().for_each(|verdict| evidence::require_marks(record, verdict));
+    assessment
+}
+
+fn of_one_cluster(record: &Record) -> Assessment {
     let h = History::new(record);
     let mut assessment = cluster::judge(record, &h.log);
     let Assessment { verdicts, outages, .. } = &mut assessment;
@@ -79,63 +93,12 @@ fn assessment(record: &Record) -> Assessment {
         let is_open = |it: &Verdict| record.cluster.vantage.is_inside() || it.guarantee != record::Guarantee::C2;
         verdicts.extend(store_verdicts(&h).into_iter().filter(is_open));
     }
-    verdicts.sort_by_key(|verdict| verdict.guarantee);
     outages.extend(elections::outages(record));
     assessment
 }
 
 fn store_verdicts(h: &History<'_>) -> Vec<Verdict> {
     CHECKERS.iter().filter_map(|(_, it)| if let Checker::Store(check) = it { Some(check(h)) } else { None }).collect()
-}
-
-/// Checks the record against C1 only: writes and consistent reads are strictly serializable.
-pub fn c1(record: &Record) -> Verdict {
-    store::c1_strict_serializability::check(&History::new(record))
-}
-
-/// Checks the record against C2 only: acknowledged writes persist.
-pub fn c2(record: &Record) -> Verdict {
-    store::c2_acknowledged_writes_stay::check(&History::new(record))
-}
-
-/// Checks the record against C3 only: replicas agree.
-pub fn c3(record: &Record) -> Verdict {
-    store::c3_replicas_agree::check(&History::new(record))
-}
-
-/// Checks the record against C4 only: the revision counts the transactions that change something.
-pub fn c4(record: &Record) -> Verdict {
-    store::c4_revisions_count::check(&History::new(record))
-}
-
-/// Checks the record against C5 only: a term has at most one leader.
-pub fn c5(record: &Record) -> Verdict {
-    store::c5_one_leader_per_term::check(&History::new(record))
-}
-
-/// Checks the record against C6 only: a working majority makes progress.
-pub fn c6(record: &Record) -> Verdict {
-    store::c6_majorities_progress::check(&History::new(record))
-}
-
-/// Checks the record against C7 only: watches deliver every change once and in order.
-pub fn c7(record: &Record) -> Verdict {
-    store::c7_watches_miss_nothing::check(&History::new(record))
-}
-
-/// Checks the record against C9 only: leases live as long as promised.
-pub fn c9(record: &Record) -> Verdict {
-    store::c9_leases_last::check(&History::new(record))
-}
-
-/// Checks the record against C10 only: leases expire without keep-alives.
-pub fn c10(record: &Record) -> Verdict {
-    store::c10_leases_expire::check(&History::new(record))
-}
-
-/// Checks the record against C12 only: a transaction whose precondition fails never applies.
-pub fn c12(record: &Record) -> Verdict {
-    store::c12_preconditions_hold::check(&History::new(record))
 }
 
 /// The record of one cluster, with the indexes that several checkers share.
@@ -174,11 +137,6 @@ impl<'a> History<'a> {
     fn compacted_by(&self, first: i64, at_ns: Ns) -> bool {
         self.compactions.iter().any(|(revision, done_ns)| *revision == first && *done_ns <= at_ns)
     }
-}
-
-/// Returns the action of an injected fault, if the schedule has it.
-fn action<'a>(record: &'a Record, strike: &record::Strike) -> Option<&'a faults::FaultAction> {
-    record.schedule.faults.iter().find(|fault| fault.id == strike.fault).map(|fault| &fault.what)
 }
 
 #[cfg(test)]
@@ -253,8 +211,17 @@ mod tests {
             assert!(verdict.tested > 0, "{}", verdict.guarantee);
             assert_eq!(verdict.largest_ns.is_some(), verdict.guarantee.guaranteed().bound_ns.is_some());
         }
-        let alone = [c1, c2, c3, c4, c5, c6, c7, c9, c10, c12].map(|check| check(&record));
-        assert_eq!(verdicts, alone);
+    }
+
+    #[test]
+    fn a_guarantee_is_judged_only_if_its_mechanism_ran() {
+        let mut record = history(1, BUSY);
+        let is_judged =
+            |record: &Record| judge(record).iter().any(|it| it.guarantee == record::Guarantee::C10 && it.tested > 0);
+        record.marks.insert("vote granted".into(), 1);
+        assert!(!is_judged(&record));
+        record.marks.insert("lease expired".into(), 1);
+        assert!(is_judged(&record));
     }
 
     #[test]
@@ -265,7 +232,7 @@ mod tests {
                 kvs.clear();
             }
         }
-        let verdict = c1(&record);
+        let verdict = judge(&record).remove(0);
         assert_eq!(verdict.violations.len(), record::MAX_VIOLATIONS);
         assert!(verdict.violations.is_sorted_by_key(|v| v.at_ns));
     }

@@ -13,10 +13,10 @@
 use crate::findings::Findings;
 use crate::log::Log;
 use crate::{Assessment, History, cluster, store_verdicts};
-use faults::{Kind, Ns};
+use faults::Ns;
 use record::{
-    ClusterEvent, Guarantee, KeyValue, MAX_VIOLATIONS, Observation, Outcome, Quorum, Record, Restore, Verdict, Watch,
-    WatchEvent,
+    Assumption, ClusterEvent, Guarantee, KeyValue, MAX_VIOLATIONS, Observation, Outcome, Quorum, Record, Restore,
+    Verdict, Watch, WatchEvent,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,7 @@ pub(crate) fn judge(record: &Record) -> Assessment {
             verdicts.extend([keeps_writes(&log, restore), raises_revision(&log, restore)]);
             inherited = inheritance(&log, restore);
         } else {
-            last = cluster::judge_restored(&part, &log);
+            last = cluster::judge(&part, &log);
             verdicts.append(&mut last.verdicts);
         }
     }
@@ -54,7 +54,7 @@ fn part(record: &Record, number: usize, inherited: Vec<Observation>) -> Record {
     let compactions = all.restores.iter().map(|it| ClusterEvent::Compacts { at_ns: it.at_ns, revision: it.revision });
     part.cluster.sights.extend(compactions);
     part.cluster.sights.sort_by_key(ClusterEvent::at_ns);
-    for strike in part.strikes.iter_mut().filter(|strike| strike.kind == Kind::Restore) {
+    for strike in part.strikes.iter_mut().filter(|strike| record.breaks(strike, &[Assumption::NoRestore])) {
         strike.members = (0..record.config.members).collect();
     }
 

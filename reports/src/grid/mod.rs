@@ -93,6 +93,11 @@ impl Grid {
     }
 }
 
+/// Returns whether a trial is a cell of the matrix that neither held nor failed.
+pub(crate) fn is_limit(record: &Record) -> bool {
+    record.cell().is_some() && !matches!(CellTally::of(record).worst.state, State::Held | State::Failed)
+}
+
 impl Summary {
     /// Returns the grid of a run of one scenario, if that is the matrix. Seeds that left no record fail their cells.
     pub fn matrix(&self) -> Option<Grid> {
@@ -123,7 +128,7 @@ impl CellTally {
             (State::Failed, !failures.is_empty()),
             (State::NotProbed, probes.is_empty()),
             (State::NeverHealed, longest.is_open),
-            (State::Excused, availability.iter().any(has_excused_outage)),
+            (State::Excused, availability.iter().any(has_excused_outage) || !record.unproven.is_empty()),
         ];
         let state = states.into_iter().find(|(_, applies)| *applies).map_or(State::Held, |(state, _)| state);
         let worst = Worst { state, longest, seed: Reverse(record.seed) };

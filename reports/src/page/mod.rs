@@ -62,6 +62,7 @@ impl Report<'_> {
                 (format!("{:.0}", run.took_s)) " s of wall-clock time, build " code { (run.build) }
             }
             @for gap in self.summary.gaps.sentences() { p.untested { (gap) } }
+            @for note in self.summary.notes() { p.note { (note) } }
             @for (seed, text) in self.summary.examples() {
                 p.failure { (shortened(&text, trial::MAX_HEADLINE)) " " code { (run.replay(seed)) } }
             }
@@ -72,7 +73,7 @@ impl Report<'_> {
         let Self { summary, run, .. } = *self;
         let is_recorded = |seed: u64| summary.failures.iter().any(|failure| failure.seed == seed);
         let lost: Vec<u64> = summary.lost_seeds.iter().copied().filter(|seed| !is_recorded(*seed)).collect();
-        let more = (summary.trials - summary.held).saturating_sub((summary.failures.len() + lost.len()) as u64);
+        let more = summary.failed().saturating_sub((summary.failures.len() + lost.len()) as u64);
         html! {
             section #failures {
                 h2 { "Failed trials" }
@@ -145,7 +146,7 @@ impl Report<'_> {
 /// Returns the main figures of a run.
 fn tiles(summary: &Summary) -> Markup {
     let Operations { total, succeeded, overlapping, .. } = summary.operations;
-    let failed = summary.trials - summary.held;
+    let failed = summary.failed();
     let struck: u64 = summary.faults.values().map(|it| it.struck).sum();
     let busy: u64 = summary.faults.values().map(|it| it.busy).sum();
     let speed = summary.speed().map_or(String::new(), |it| format!("{it:.0} per CPU second"));

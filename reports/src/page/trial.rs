@@ -50,7 +50,7 @@ pub fn trial_page_with(record: &Record, summary: &Summary, repeat: &str) -> Stri
     };
     let tone = match failure {
         Some(_) => Tone::Bad,
-        None if summary.gaps.is_empty() => Tone::Good,
+        None if summary.gaps.is_empty() && summary.unproven == 0 => Tone::Good,
         None => Tone::Warn,
     };
     let header = html! {
@@ -59,6 +59,7 @@ pub fn trial_page_with(record: &Record, summary: &Summary, repeat: &str) -> Stri
             (at(record.ended_ns)) " " (time) ", build " code { (record.build) }
         }
         @for gap in summary.gaps.sentences() { p.untested { (gap) } }
+        @for note in summary.notes() { p.note { (note) } }
     };
     let body = html! {
         (probes(summary))

@@ -27,7 +27,8 @@ pub(super) fn lanes(record: &Record) -> Vec<Lane> {
     counts.sort_by_key(|(_, changes)| changes.iter().map(|(_, ready)| *ready).min());
     let subjects = counts.into_iter().take(MAX_SUBJECTS).filter_map(|(subject, changes)| {
         let name = subject.rsplit([' ', '/']).next()?;
-        counts_lane(record, &shortened(name, NAME_CHARACTERS), &format!("{subject}: "), changes)
+        let name = if subject.starts_with("Service ") { format!("svc/{name}") } else { name.to_owned() };
+        counts_lane(record, &shortened(&name, NAME_CHARACTERS), &format!("{subject}: "), changes)
     });
     let replicas = counts_lane(record, "replicas", "", &record.cluster.ready_replicas);
     probes.chain(replicas).chain(subjects).chain(steps(record)).collect()

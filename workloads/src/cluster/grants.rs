@@ -16,7 +16,7 @@ pub const ADMINISTRATOR: &str = "administrator";
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Binds the role `cluster-admin` to the users, unless the binding exists.
-pub(crate) async fn grant(setting: &Setting) {
+pub async fn grant(setting: &Setting) {
     let client = Client::new(ClientConfig { user_agent: ADMINISTRATOR.to_owned(), ..setting.api.clone() });
     let group = "rbac.authorization.k8s.io";
     let binding = json!({

@@ -33,10 +33,11 @@ mod user;
 mod volumes;
 mod workloads;
 
-pub use grants::{ADMINISTRATOR, TENANTS};
+pub use grants::{ADMINISTRATOR, TENANTS, grant};
+pub use network::service_calls::{call, get};
 pub use nodes::changing_nodes::RestartAgent;
 pub use plan::{app_name, namespace_of};
-pub use probes::{probe_api, probe_service};
+pub use probes::{Phases, Probing, probe_api, probe_service};
 pub use requests::MISSING_IMAGE;
 pub use routine::{DISK_DRIVER, QUEUE_LENGTH};
 

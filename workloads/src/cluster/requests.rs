@@ -59,6 +59,7 @@ pub(crate) fn collection(resource: &str, namespace: &str) -> String {
     let group = match resource {
         "controllerrevisions" | "deployments" | "daemonsets" | "replicasets" | "statefulsets" => "/apis/apps/v1",
         "storageclasses" => "/apis/storage.k8s.io/v1",
+        "leases" => "/apis/coordination.k8s.io/v1",
         "cronjobs" | "jobs" => "/apis/batch/v1",
         "horizontalpodautoscalers" => "/apis/autoscaling/v2",
         "poddisruptionbudgets" => "/apis/policy/v1",

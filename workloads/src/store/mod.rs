@@ -317,6 +317,7 @@ mod tests {
             themed: false,
             steps: None,
             application: None,
+            accepted: Vec::new(),
             backend: <_>::default(),
         }
     }

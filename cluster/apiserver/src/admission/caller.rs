@@ -13,6 +13,8 @@ pub struct Caller<'a> {
     pub user: &'a User,
     /// The fencing token of a leader's write.
     pub fence: Option<&'a Fence>,
+    /// See [`Fence::as_sent`].
+    pub epoch: &'a str,
     /// The parameter `fieldManager`; may be empty.
     pub field_manager: &'a str,
     pub user_agent: &'a str,
@@ -23,7 +25,7 @@ pub struct Caller<'a> {
 impl<'a> Caller<'a> {
     /// Returns the part that a transaction needs.
     pub fn writer(&self) -> Writer<'a> {
-        Writer { user: &self.user.name, user_agent: self.user_agent, fence: self.fence }
+        Writer { user: &self.user.name, user_agent: self.user_agent, fence: self.fence, epoch: self.epoch }
     }
 }
 
@@ -31,6 +33,6 @@ impl Caller<'static> {
     /// Returns the API server itself, under upstream's name.
     pub fn server() -> Self {
         static SERVER: LazyLock<User> = LazyLock::new(|| User::new("system:apiserver", &[MASTERS]));
-        Self { user: &SERVER, fence: None, field_manager: "", user_agent: "kube-apiserver", reviews: None }
+        Self { user: &SERVER, fence: None, epoch: "", field_manager: "", user_agent: "kube-apiserver", reviews: None }
     }
 }

@@ -25,7 +25,9 @@ pub const GROUP: &str = "X-Remote-Group";
 pub const EXTRA: &str = "X-Remote-Extra-";
 
 /// Time after which a certificate is replaced, long before it expires.
-pub const RENEW_AFTER: Duration = Duration::from_secs(3_600);
+pub fn renew_after() -> Duration {
+    rt::knobs::timer("front proxy renewal", Duration::from_secs(3_600))
+}
 
 /// The name in the certificates, as in kubeadm.
 const CLIENT: &str = "front-proxy-client";

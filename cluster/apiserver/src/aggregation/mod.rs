@@ -40,7 +40,7 @@ impl ApiService {
         if core.config.tls.is_plain() {
             return Ok(ClientTls::default());
         }
-        if let Some((tls, _)) = lock(&self.tls).as_ref().filter(|(_, at)| at.elapsed() < front_proxy::RENEW_AFTER) {
+        if let Some((tls, _)) = lock(&self.tls).as_ref().filter(|(_, at)| at.elapsed() < front_proxy::renew_after()) {
             return Ok(tls.clone());
         }
         let mut authorities = None;

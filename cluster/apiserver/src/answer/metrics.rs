@@ -8,7 +8,13 @@ use crate::request::fairness::LevelView;
 use crate::request::request_metrics::{BUCKETS, RequestKind, SLI_BUCKETS};
 use crate::view::ApiServerView;
 use telemetry::Kind::{Counter, Gauge, Histogram};
-use telemetry::Text;
+use telemetry::{AtRest, Text};
+
+/// The leaders watch most kinds, each host a few, and an agent the ConfigMaps and Secrets of its pods.
+const WATCHES_AT_REST: AtRest = AtRest::BySize { base: 80, per_host: 14, per_pod: 1 };
+
+/// Each component has its own connections, and idle ones stay open for a while.
+const CONNECTIONS_AT_REST: AtRest = AtRest::BySize { base: 80, per_host: 14, per_pod: 1 };
 
 impl Core {
     /// Adds this server's metrics to the response to a scrape.
@@ -18,9 +24,11 @@ impl Core {
         levels(text, &view);
         audit(text, &view.audit);
         api_services(text, &self.catalog());
-        text.gauge("apiserver_longrunning_requests", "Open watches.", view.open_watches);
+        text.held("apiserver_longrunning_requests", "Open watches.", WATCHES_AT_REST).count(&[], view.open_watches);
         text.counter("apiserver_watch_events_total", "Events sent to watches.", view.events);
-        text.gauge("apiserver_open_connections", "Open client connections.", view.connections);
+        text.held("apiserver_open_connections", "Open client connections.", CONNECTIONS_AT_REST)
+            .count(&[], view.connections);
+        self.jobs().write_metrics(text);
         self.metrics.write(text);
         telemetry::process::write_version(text, &git_version());
     }
@@ -67,9 +75,13 @@ fn levels(text: &mut Text, view: &ApiServerView) {
         view.levels.iter().for_each(|(name, level)| family.sample(&[("priority_level", name)], value(level)));
     };
     each("nominal_limit_seats", Gauge, "Maximum number of concurrent requests.", |level| level.seats as u64);
-    each("current_executing_requests", Gauge, "Requests being executed.", |level| level.executing as u64);
-    each("current_inqueue_requests", Gauge, "Requests waiting in queues.", |level| level.waiting as u64);
     each("rejected_requests_total", Counter, "Requests refused with 429.", |level| level.refused);
+    let mut held = |name, help, value: fn(&LevelView) -> usize| {
+        let mut family = text.held(name, help, AtRest::ZERO);
+        view.levels.iter().for_each(|(name, level)| family.count(&[("priority_level", name)], value(level) as u64));
+    };
+    held("apiserver_flowcontrol_current_executing_requests", "Requests being executed.", |level| level.executing);
+    held("apiserver_flowcontrol_current_inqueue_requests", "Requests waiting in queues.", |level| level.waiting);
 }
 
 fn audit(text: &mut Text, counts: &AuditCounts) {

@@ -72,7 +72,8 @@ impl Usage {
     async fn read(&self, core: &Arc<Core>) -> bool {
         {
             let mut known = self.lock();
-            if known.asked_at.is_none_or(|asked| asked.elapsed() > IDLE_TIMEOUT) {
+            if known.asked_at.is_none_or(|asked| asked.elapsed() > rt::knobs::timer("idle usage scraper", IDLE_TIMEOUT))
+            {
                 (known.nodes, known.readings) = (BTreeMap::new(), 0);
                 self.is_ready.send_replace(false);
                 return false;

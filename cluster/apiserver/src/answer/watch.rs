@@ -42,7 +42,9 @@ use tokio::sync::mpsc;
 
 /// Minimum duration of a watch that does not name one, the same as upstream's. The maximum is twice as long. Watches
 /// end at different times, so that clients do not reconnect all at once.
-const MIN_TIMEOUT: Duration = Duration::from_secs(1_800);
+fn min_timeout() -> Duration {
+    rt::knobs::timer("default watch timeout", Duration::from_secs(1_800))
+}
 
 /// Size up to which events are collected before they are sent.
 const MAX_CHUNK_BYTES: usize = 64 << 10;
@@ -103,7 +105,7 @@ impl Core {
         let (first, end) = span(target, options);
         let (target, options) = (target.clone(), Arc::new(options.clone()));
         let held = Held::new(Arc::clone(self), |counters| &counters.open_watches);
-        let ends_by = Instant::now() + options.timeout.unwrap_or(2 * MIN_TIMEOUT);
+        let ends_by = Instant::now() + options.timeout.unwrap_or(2 * min_timeout());
         let reply = Reply::stream(move |chunks| async move {
             let _held = held;
             let selector = Selector::of(&options);
@@ -140,7 +142,7 @@ impl Watch {
         let (core, options) = (Arc::clone(&self.core), Arc::clone(&self.options));
         let (timeout, mut bookmark_in) = {
             let mut random = core.random();
-            let timeout = options.timeout.unwrap_or_else(|| MIN_TIMEOUT + random.jitter(MIN_TIMEOUT));
+            let timeout = options.timeout.unwrap_or_else(|| min_timeout() + random.jitter(min_timeout()));
             // Random, so that the watches of many clients do not all wake at once.
             (timeout, random.jitter(core.config.bookmark_interval))
         };

@@ -166,7 +166,7 @@ impl AuditLog {
             if let Err(error) = backups::tidy(file).await {
                 tracing::warn!(%error, path = file.path, "cannot remove or compress old audit logs");
             }
-            let _ = timeout(PRUNE_INTERVAL, self.rotated.notified()).await;
+            let _ = timeout(rt::knobs::timer("audit log pruning", PRUNE_INTERVAL), self.rotated.notified()).await;
         }
     }
 }

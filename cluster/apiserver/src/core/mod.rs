@@ -37,9 +37,8 @@ use crate::txn::pending::PendingTxn;
 use crate::usage::Usage;
 use crate::view::{ApiServerView, Counters};
 use api::{Resource, Status, Timestamp};
-use rt::lock;
 use rt::random::Random;
-use rt::watch;
+use rt::{lock, watch};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -146,9 +145,16 @@ pub struct Writer<'a> {
     pub user: &'a str,
     pub user_agent: &'a str,
     pub fence: Option<&'a Fence>,
+    /// See [`Fence::as_sent`].
+    pub epoch: &'a str,
 }
 
 impl Core {
+    /// Returns the periodic jobs of this server.
+    pub fn jobs(&self) -> &telemetry::Jobs {
+        self.config.failures.jobs()
+    }
+
     /// Returns a view of the server's counters and queues.
     pub fn view(&self) -> ApiServerView {
         let audit = self.audit.as_deref().map(AuditLog::counts).unwrap_or_default();
@@ -301,7 +307,7 @@ impl Core {
                         status(error)
                     })?;
                     if let Some(revision) = revision {
-                        mark::wrote(revision, writer.user, writer.user_agent);
+                        mark::wrote(revision, writer.user, writer.user_agent, writer.epoch);
                         return Ok(Some((given, revision)));
                     }
                     mark::sometimes!("write decided again because another was faster");

@@ -68,7 +68,7 @@ impl List {
             message_bytes: None,
             share: None,
             gzip: None,
-            ends_by: Instant::now() + READ_TIMEOUT,
+            ends_by: Instant::now() + rt::knobs::timer("list read timeout", READ_TIMEOUT),
         };
         let (empty, field) = list.without_items();
         // The order is upstream's, so a client can read the metadata before the items.

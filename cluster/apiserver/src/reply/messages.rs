@@ -62,9 +62,9 @@ impl MessageCache {
     }
 
     /// Removes unused messages, forever.
-    pub async fn expire(&self) {
+    pub async fn expire(&self, jobs: &telemetry::Jobs) {
         loop {
-            rt::time::sleep(SWEEP_INTERVAL).await;
+            jobs.pause("expire encoded messages", SWEEP_INTERVAL).await;
             self.sweep();
         }
     }

@@ -73,7 +73,7 @@ pub(super) async fn serve(
 
 /// Needs no credentials, because it reveals no more than `/readyz`, and has to work when they cannot be checked.
 fn heartbeats(core: Arc<Core>) -> Reply {
-    let ends = Instant::now() + HEARTBEAT_STREAM_DURATION;
+    let ends = Instant::now() + rt::knobs::timer("heartbeat stream", HEARTBEAT_STREAM_DURATION);
     let reply = Reply::stream(move |sender| async move {
         let mut closing = core.closing.subscribe();
         let is_silent = || !core.store.is_connected() || core.progress.withdrawn().is_some();

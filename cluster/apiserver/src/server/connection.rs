@@ -22,7 +22,9 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 
 /// Time after which a connection without requests is closed: longer than clients keep idle connections.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+fn idle_timeout() -> Duration {
+    rt::knobs::timer("idle API connection", Duration::from_secs(120))
+}
 
 /// Maximum number of concurrent HTTP/2 requests on one connection, most of them watches; the same as upstream's.
 const MAX_STREAMS: u32 = 1_000;
@@ -50,7 +52,7 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
     let peer = Peer { address, subject: subject.clone(), is_refused: stream.is_certificate_refused() };
     let Listener { core, closing, started } = front;
     let _held = Held::new(Arc::clone(&core), |counters| &counters.connections);
-    let mut connections = Connections { prior_knowledge, ..Connections::new(IDLE_TIMEOUT) };
+    let mut connections = Connections { prior_knowledge, ..Connections::new(idle_timeout()) };
     connections
         .http2
         .max_concurrent_streams(MAX_STREAMS)
@@ -105,7 +107,7 @@ async fn handshake(front: &Listener, stream: TcpStream, address: SocketAddr) -> 
     let mut start = [0; 4];
     tokio::select! {
         biased;
-        read = timeout(IDLE_TIMEOUT, stream.read_exact(&mut start)) => read.map_err(io::Error::other)??,
+        read = timeout(idle_timeout(), stream.read_exact(&mut start)) => read.map_err(io::Error::other)??,
         () = front.closing.wait() => return Err(io::ErrorKind::ConnectionAborted.into()),
     };
     Ok((stream.unread(start.to_vec().into()), start == *b"PRI "))

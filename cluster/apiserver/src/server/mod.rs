@@ -16,11 +16,10 @@ use crate::storage::history;
 use crate::storage::store::Store;
 use crate::view::ApiServerView;
 use crate::{advertise, aggregation, bootstrap, reconcilers};
-use rt::lock;
 use rt::net::{Clients, TcpListener};
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{Instant, sleep, timeout};
-use rt::watch;
+use rt::{lock, watch};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -215,15 +214,17 @@ pub fn background(core: &Arc<Core>) -> Vec<AbortOnDrop<()>> {
     };
     let mut tasks = vec![
         supervise("api-hub", |core| Box::pin(core.hub.run(&*core.store, &core.facts))),
-        supervise("api-compactor", |core| Box::pin(history::compact_by_age(&*core.store, core.config.history))),
-        supervise("api-space", |core| Box::pin(history::compact_for_room(&*core.store))),
-        supervise("api-messages", |core| Box::pin(core.messages.expire())),
+        supervise("api-compactor", |core| {
+            Box::pin(history::compact_by_age(&*core.store, core.config.history, core.jobs()))
+        }),
+        supervise("api-space", |core| Box::pin(history::compact_for_room(&*core.store, core.jobs()))),
+        supervise("api-messages", |core| Box::pin(core.messages.expire(core.jobs()))),
         supervise("api-definitions", |core| Box::pin(reconcilers::definitions::run(core))),
         supervise("api-policies", |core| Box::pin(reconcilers::policy_status::run(core))),
         supervise("api-services", |core| Box::pin(aggregation::availability::run(core))),
     ];
     if core.config.history.is_some() {
-        tasks.push(supervise("api-history", |core| Box::pin(history::compact_by_size(&*core.store))));
+        tasks.push(supervise("api-history", |core| Box::pin(history::compact_by_size(&*core.store, core.jobs()))));
     }
     if !core.config.names.is_empty() {
         tasks.push(supervise("api-names", |core| Box::pin(server_names::publish(&*core.store, &core.config.names))));

@@ -56,7 +56,9 @@ impl Call<'_> {
     /// Returns the sender of this request.
     pub(super) fn caller<'a>(&'a self, user: &'a User, fence: Option<&'a Fence>) -> Caller<'a> {
         let user_agent = self.headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
-        Caller { user, fence, field_manager: self.query.text("fieldManager"), user_agent, reviews: Some(self.reviews) }
+        let field_manager = self.query.text("fieldManager");
+        let epoch = Fence::as_sent(self.headers);
+        Caller { user, fence, epoch, field_manager, user_agent, reviews: Some(self.reviews) }
     }
 
     /// Validates the options that all writes of objects have. Returns whether the request is a dry run.

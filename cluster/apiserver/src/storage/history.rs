@@ -5,9 +5,10 @@
 //! (`a_large_history_is_freed_although_clients_do_not_read`).
 
 use crate::storage::store::Store;
-use rt::time::{Instant, sleep};
+use rt::time::Instant;
 use std::time::Duration;
 use store::mvcc::Tree;
+use telemetry::Jobs;
 
 /// Interval between checks of the store's size. History of this age is always kept, so that open watches continue.
 const QUOTA_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,20 +24,20 @@ const MAX_HISTORY_BYTES: u64 = 64 << 20;
 const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Compacts history that is older than `age`, forever.
-pub async fn compact_by_age(store: &dyn Store, age: Option<Duration>) {
+pub async fn compact_by_age(store: &dyn Store, age: Option<Duration>, jobs: &Jobs) {
     let Some(age) = age else { return };
     loop {
         let revision = store.latest().revision();
-        sleep(age).await;
+        jobs.pause("compact history by age", age).await;
         compact(store, revision).await;
     }
 }
 
 /// Compacts the oldest history whenever it exceeds its limit, forever.
-pub async fn compact_by_size(store: &dyn Store) {
+pub async fn compact_by_size(store: &dyn Store, jobs: &Jobs) {
     loop {
         let newest = store.latest().revision();
-        sleep(SIZE_CHECK_INTERVAL).await;
+        jobs.pause("compact history by size", SIZE_CHECK_INTERVAL).await;
         let revision = excess_ends_at(&store.latest(), newest);
         if let Some(revision) = revision {
             mark::sometimes!("history compacted for its size");
@@ -55,11 +56,11 @@ fn excess_ends_at(tree: &Tree, newest: i64) -> Option<i64> {
 }
 
 /// Warns when the quota is nearly used, and compacts whenever that frees space, forever.
-pub async fn compact_for_room(store: &dyn Store) {
+pub async fn compact_for_room(store: &dyn Store, jobs: &Jobs) {
     let (mut warned_near, mut warned_full) = (None, None);
     loop {
         let revision = store.latest().revision();
-        sleep(QUOTA_CHECK_INTERVAL).await;
+        jobs.pause("check the quota", QUOTA_CHECK_INTERVAL).await;
         let (bytes, quota) = (store.latest().bytes(), store.quota_bytes());
         let remedy = "delete objects (`seaworthy status` names the largest), or restart with a larger --quota-bytes";
         if bytes >= quota && is_due(&mut warned_full) {
@@ -79,7 +80,7 @@ pub fn is_nearly_full(bytes: u64, quota: u64) -> bool {
 }
 
 fn is_due(last: &mut Option<Instant>) -> bool {
-    let is_due = last.is_none_or(|at| at.elapsed() >= WARN_INTERVAL);
+    let is_due = last.is_none_or(|at| at.elapsed() >= rt::knobs::timer("quota warning", WARN_INTERVAL));
     if is_due {
         *last = Some(Instant::now());
     }

@@ -48,6 +48,12 @@ impl Fence {
         Ok(Some(Self { round: round.transpose()?, ..fence }))
     }
 
+    /// Returns the header's text, or an empty one. Writes are reported with it, so that one whose fence was dropped on
+    /// the way still shows its epoch.
+    pub fn as_sent(headers: &HeaderMap) -> &str {
+        headers.get(HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default()
+    }
+
     fn parse(text: &str) -> Option<Self> {
         let (lease, number) = text.split_once('=')?;
         let (namespace, lease) = lease.split_once('/')?;

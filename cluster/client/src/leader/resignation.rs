@@ -29,6 +29,10 @@ pub(super) struct Checks {
 }
 
 impl Checks {
+    pub(super) fn is_healthy(&self) -> bool {
+        self.passed >= HEALTHY_CHECKS
+    }
+
     pub(super) fn is_slow(&self) -> bool {
         self.late >= MAX_LATE
     }
@@ -44,8 +48,7 @@ impl Checks {
         if resigns {
             let annotations = lease.metadata.annotations.get_or_insert_default();
             annotations.insert(STALLED_TERMS.to_owned(), (doublings + 1).to_string());
-        } else if let Some(annotations) = lease.metadata.annotations.as_mut().filter(|_| self.passed >= HEALTHY_CHECKS)
-        {
+        } else if let Some(annotations) = lease.metadata.annotations.as_mut().filter(|_| self.is_healthy()) {
             annotations.remove(STALLED_TERMS);
         }
         resigns

@@ -53,7 +53,7 @@ impl Retries {
             wait / 2 + self.random.jitter(wait / 2)
         };
         let wait = match (&step.action, &failure) {
-            (Action::Warn(_), _) => WARN_INTERVAL,
+            (Action::Warn(_), _) => rt::knobs::timer("cloud warning", WARN_INTERVAL),
             (Action::Write(_), None) => Duration::ZERO,
             // An eviction must not miss the moment at which its budget allows it.
             (Action::Write(_), Some(_)) => backoff(poll),

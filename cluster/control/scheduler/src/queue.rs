@@ -30,6 +30,11 @@ use std::time::Duration;
 
 /// Time after which a parked pod is tried again without an event. Upstream has the same limit, in case a hint is wrong.
 pub const MAX_PARKED: Duration = Duration::from_mins(5);
+
+fn max_parked() -> Duration {
+    rt::knobs::timer("parked pods", MAX_PARKED)
+}
+
 /// Maximum number of events recorded while pods are in flight. It is only reached if writes hang. Then all pods that
 /// were in flight are tried again, which most of them would be anyway after so many events.
 const MAX_RECORDED: usize = 4096;
@@ -221,7 +226,8 @@ impl Queue {
         while let Some((until, uid)) = self.backoff.first().filter(|(until, _)| *until <= now).cloned() {
             self.update(&uid, |entry| entry.place = Place::Active(until));
         }
-        while let Some((_, uid)) = self.unschedulable.first().filter(|(since, _)| *since + MAX_PARKED <= now).cloned() {
+        while let Some((_, uid)) = self.unschedulable.first().filter(|(since, _)| *since + max_parked() <= now).cloned()
+        {
             sometimes!("parked pod was flushed without an event");
             self.wake(&uid, now);
         }
@@ -230,7 +236,7 @@ impl Queue {
     /// Returns the time at which [`Queue::advance`] has to be called next; `None` if no pod waits for a time.
     pub fn next_deadline(&self) -> Option<Duration> {
         let backoff = self.backoff.first().map(|(until, _)| *until);
-        let parked = self.unschedulable.first().map(|(since, _)| *since + MAX_PARKED);
+        let parked = self.unschedulable.first().map(|(since, _)| *since + max_parked());
         backoff.into_iter().chain(parked).min()
     }
 

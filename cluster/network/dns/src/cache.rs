@@ -72,7 +72,7 @@ impl Cache {
     pub fn get(&mut self, key: &Key, now: Instant) -> Cached {
         let Some(entry) = self.entries.get_mut(key) else { return Cached::Missing };
         let age = now - entry.stored;
-        if age > entry.valid_for + MAX_STALE_AGE {
+        if age > entry.valid_for + rt::knobs::timer("stale DNS responses", MAX_STALE_AGE) {
             self.remove(&key.clone());
             return Cached::Missing;
         }
@@ -144,7 +144,11 @@ fn valid_for(response: &Response) -> Option<Duration> {
     let negative = response.authorities.iter().find_map(|record| Some(record.minimum_s()?.min(record.ttl_s)));
     let positive = response.answers.iter().map(|record| record.ttl_s).min();
     let is_negative = response.code == Code::NXDOMAIN || response.answers.is_empty();
-    let limit = if is_negative { negative.map(|_| MAX_NEGATIVE_TTL)? } else { MAX_TTL };
+    let limit = if is_negative {
+        negative.map(|_| rt::knobs::timer("negative DNS time to live", MAX_NEGATIVE_TTL))?
+    } else {
+        rt::knobs::timer("DNS time to live", MAX_TTL)
+    };
     let ttl_s = positive.into_iter().chain(negative).min()?;
     Some(Duration::from_secs(ttl_s.into()).min(limit))
 }

@@ -180,7 +180,11 @@ pub fn run(config: IngressConfig, client: Client) -> BoxFuture<'static, ()> {
                 let stop = async {
                     let goes_on = wait_for_switch(&mut disabled, true, &mut until).await;
                     view.open.send_replace([None; 2]);
-                    stopping.send_replace(Some(if goes_on { DISABLE_GRACE_PERIOD } else { DRAIN_FOR }));
+                    stopping.send_replace(Some(if goes_on {
+                        DISABLE_GRACE_PERIOD
+                    } else {
+                        rt::knobs::timer("Ingress drain", DRAIN_FOR)
+                    }));
                     goes_on
                 };
                 if !tokio::join!(stop, plain, secured).0 {

@@ -26,7 +26,7 @@ pub(crate) struct Notices {
 impl Notices {
     /// Returns the problems to report: those that the last check found too, and that are not reported yet.
     pub(crate) fn check(&mut self, problems: BTreeSet<(Id, Problem)>, now: Instant) -> Vec<(Id, Problem)> {
-        if now - *self.told_since.get_or_insert(now) >= REPEAT_INTERVAL {
+        if now - *self.told_since.get_or_insert(now) >= rt::knobs::timer("Ingress notices", REPEAT_INTERVAL) {
             (self.told, self.told_since) = (BTreeSet::new(), Some(now));
         }
         self.told.retain(|problem| problems.contains(problem));

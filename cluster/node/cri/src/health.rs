@@ -3,7 +3,7 @@
 use crate::client::CriState;
 use crate::errors::Subject;
 use crate::proto::{Empty, StatusResponse};
-use kubelet::runtime::RuntimeError;
+use kubelet::runtime::{DOWN_THRESHOLD, RuntimeError};
 use rt::time::{Instant, sleep};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,6 @@ use std::time::Duration;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout of a status call. A runtime that takes longer is hanging.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time without a response before the runtime counts as down, as in upstream.
-const DOWN_THRESHOLD: Duration = Duration::from_secs(30);
 
 /// The reason why the runtime is not ready.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -153,6 +153,8 @@ struct Inner {
     images: BTreeSet<String>,
     ids: Random,
     trouble: Option<String>,
+    /// The time from which each check has found the runtime down.
+    down_since: Option<rt::time::Instant>,
     /// True if the runtime has recovered and the agent has not been notified yet.
     has_recovered: bool,
     /// The task that runs [`HollowState::recover`].
@@ -188,6 +190,7 @@ impl Hollow {
                 images,
                 ids: rt::random::stream("hollow-ids"),
                 trouble: None,
+                down_since: None,
                 has_recovered: false,
                 recovery: None,
                 cidr: None,

@@ -261,7 +261,7 @@ async fn run(config: &ContainerSpec, control: &Control, server_state: &Arc<Serve
 /// Listens on all declared ports.
 async fn listen(config: &ContainerSpec, server_state: &Arc<ServerState>) -> Result<Vec<Server>, ProgramExit> {
     let mut servers = Vec::new();
-    for port in &config.ports {
+    for port in server_state.program.ports.as_ref().unwrap_or(&config.ports) {
         match TcpListener::bind_or_stand_in(SocketAddr::new(config.ip, *port)).await {
             Ok(listener) => servers.push(Server::start(listener, server_state.clone())),
             Err(error) => {

@@ -22,6 +22,8 @@ pub trait Programs: Send + Sync + 'static {
 pub struct Program {
     /// True if it serves HTTP on the pod's address at every TCP port that it declares.
     pub serves: bool,
+    /// The ports on which it serves instead of those.
+    pub ports: Option<Vec<u16>>,
     /// The `version` in its responses.
     pub version: String,
     /// Delay before it listens.
@@ -71,6 +73,7 @@ impl Program {
     pub fn server(version: &str) -> Program {
         Program {
             serves: true,
+            ports: None,
             version: version.to_owned(),
             starts_after: Duration::ZERO,
             ends: None,

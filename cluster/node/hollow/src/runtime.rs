@@ -31,7 +31,11 @@ impl ContainerRuntime for Hollow {
     }
 
     fn trouble(&self) -> Option<String> {
-        self.0.lock().trouble.clone()
+        let is_down = self.0.faults.runtime().down;
+        let mut inner = self.0.lock();
+        inner.down_since = is_down.then(|| inner.down_since.unwrap_or_else(rt::time::Instant::now));
+        let stays_down = inner.down_since.is_some_and(|since| since.elapsed() >= kubelet::runtime::DOWN_THRESHOLD);
+        inner.trouble.clone().or_else(|| stays_down.then(|| "container runtime is down".to_owned()))
     }
 
     fn has_filesystem(&self) -> bool {

@@ -20,6 +20,9 @@ use streams::{Duplex, Session};
 
 pub use rt::task::BoxFuture;
 
+/// Time without a response before a runtime counts as down, as in upstream.
+pub const DOWN_THRESHOLD: Duration = Duration::from_secs(30);
+
 /// Number of user and group IDs in a user namespace, as in Kubernetes.
 pub const USER_NAMESPACE_IDS: u32 = 65_536;
 

@@ -93,9 +93,10 @@ pub fn effect(controller: &str, key: &str, index: u64, before: bool) {
     tracing::event!(target: "effect", tracing::Level::INFO, controller, key, index, phase);
 }
 
-/// Reports that a request of `user`, sent by the program `agent`, has created `revision`.
-pub fn wrote(revision: i64, user: &str, agent: &str) {
-    tracing::event!(target: "write", tracing::Level::INFO, revision, user, agent);
+/// Reports that a request of `user`, sent by the program `agent`, has created `revision`. `epoch` is
+/// `namespace/lease=N` if a leader has sent it, and otherwise empty.
+pub fn wrote(revision: i64, user: &str, agent: &str, epoch: &str) {
+    tracing::event!(target: "write", tracing::Level::INFO, revision, user, agent, epoch);
 }
 
 /// Reports that container `id`, named `container` in the pod with UID `pod_uid`, starts on `node` at this instant,

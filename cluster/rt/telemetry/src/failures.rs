@@ -7,6 +7,7 @@
 //!
 //! **Invariant:** no loop logs its errors only at a low level (`no_failure_is_only_logged_quietly` in harness/xtask).
 
+use crate::Jobs;
 use rt::lock;
 use rt::time::Instant;
 use serde::{Deserialize, Serialize};
@@ -25,7 +26,10 @@ const MAX_CAUSE_CHARS: usize = 600;
 
 /// The actions of a process. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Failures(Arc<Mutex<Vec<Weak<Mutex<Action>>>>>);
+pub struct Failures {
+    actions: Arc<Mutex<Vec<Weak<Mutex<Action>>>>>,
+    jobs: Jobs,
+}
 
 /// The attempts at one action, on any number of subjects. Its failures end when the last clone is dropped.
 #[derive(Clone, Debug)]
@@ -62,15 +66,20 @@ impl Failures {
     /// Registers an action, such as "renew the Lease".
     pub fn attempts(&self, action: impl Into<String>) -> Attempts {
         let attempts = Attempts::new(action);
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.actions);
         all.retain(|action| action.strong_count() > 0);
         all.push(Arc::downgrade(&attempts.0));
         attempts
     }
 
+    /// Returns the periodic jobs of the same process.
+    pub fn jobs(&self) -> &Jobs {
+        &self.jobs
+    }
+
     /// Returns the failures that last.
     pub fn lasting(&self) -> Vec<Failure> {
-        lock(&self.0).iter().filter_map(|action| lock(&*action.upgrade()?).failure()).collect()
+        lock(&self.actions).iter().filter_map(|action| lock(&*action.upgrade()?).failure()).collect()
     }
 }
 

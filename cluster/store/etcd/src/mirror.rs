@@ -117,7 +117,7 @@ async fn compact(store: EtcdStore) -> Error {
     let mut has_failed = false;
     loop {
         let revision = store.latest().revision();
-        sleep(interval.unwrap_or(UNCOMPACTED_WARNING_AGE)).await;
+        sleep(interval.unwrap_or(rt::knobs::timer("uncompacted etcd warning", UNCOMPACTED_WARNING_AGE))).await;
         let Ok(keyspace) = store.keyspace().await else { continue };
         if interval.is_some() {
             let failure = match keyspace.compact(revision).await {

@@ -180,6 +180,11 @@ impl Local {
         self.shared.revision()
     }
 
+    /// Returns the work that the member has not finished.
+    pub fn backlog(&self) -> super::Backlog {
+        *rt::lock(&self.shared.backlog)
+    }
+
     /// Returns whether this member is running and knows a leader. Without a leader it receives no changes.
     pub fn has_leader(&self) -> bool {
         !self.inbox.is_closed() && self.shared.has_leader()

@@ -280,6 +280,8 @@ impl MemberLoop {
         self.tick_contacts();
         self.tick_roster();
         self.log.tick();
+        let backlog = self.snapshots.backlog(&self.shared.state());
+        *rt::lock(&self.shared.backlog) = super::Backlog { proposals: self.pending.count(), ..backlog };
         let waiting = self.log.waiting_since().map(|since| now - since).unwrap_or_default();
         self.shared.set_disk(match (self.log.has_space(), waiting > UNREADY_TIMEOUT) {
             (false, _) => DiskState::Full,

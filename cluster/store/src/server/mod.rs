@@ -131,6 +131,17 @@ pub struct MemberView {
     pub leases: Vec<(i64, i64)>,
 }
 
+/// The work that a member has not finished.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// Applied entries that no snapshot covers.
+    pub entries: u64,
+    /// The number of such entries at which a snapshot is due at the latest.
+    pub max_entries: u64,
+    /// Proposals that wait for their result.
+    pub proposals: u64,
+}
+
 impl Member {
     /// Starts a member. On return, its directory is locked and read, and its ports are open. A leader may not be
     /// elected yet, and an empty or damaged directory may still be [joining](Local::joining).

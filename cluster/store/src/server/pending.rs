@@ -32,6 +32,11 @@ impl<T> Pending<T> {
         Self { waiting: BTreeMap::new(), next_id: first_id >> 1, inherited_below: 0 }
     }
 
+    /// Returns the number of proposals that wait.
+    pub fn count(&self) -> u64 {
+        self.waiting.len() as u64
+    }
+
     /// Returns whether another proposal can be admitted.
     pub fn has_room(&self) -> bool {
         self.waiting.len() < rt::knob("pending proposals", MAX_PENDING, 16)

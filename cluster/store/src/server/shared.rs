@@ -4,7 +4,7 @@
 //! Only the loop writes. It applies entries under the lock, one batch at a time. Readers hold the lock for a single
 //! pull, or clone the data that they need.
 
-use super::{Health, MemberConfig, MemberHealth, MemberView};
+use super::{Backlog, Health, MemberConfig, MemberHealth, MemberView};
 use crate::roster::Roster;
 use crate::state::StateMachine;
 use crate::types::{ClientError, Header};
@@ -25,6 +25,7 @@ pub struct MemberState {
     pub lost_keys: rt::Live<Option<String>>,
     /// True if the disk has no room for another segment of the log.
     pub is_low_on_space: AtomicBool,
+    pub backlog: Mutex<Backlog>,
     identity: OnceLock<Identity>,
     roster: Mutex<Arc<Roster>>,
     joining: Mutex<Option<String>>,
@@ -76,6 +77,7 @@ impl MemberState {
             lost_files: rt::Live::default(),
             lost_keys: rt::Live::default(),
             is_low_on_space: AtomicBool::default(),
+            backlog: Mutex::default(),
             identity: OnceLock::new(),
             roster: Mutex::new(Arc::new(Roster::listed(0, &config.members))),
             joining: Mutex::new(Some("it has not asked the other members yet".to_owned())),

@@ -3,8 +3,7 @@
 use super::input::Input;
 use super::peer::Route;
 use super::shared::MemberState;
-use super::snapshot_transfer;
-use super::{MemberConfig, StopReason};
+use super::{Backlog, MemberConfig, StopReason, snapshot_transfer};
 use crate::snapshot_file::SnapshotDir;
 use crate::state::StateMachine;
 use raft::{Body, Index, Message, NodeId, SnapshotMeta};
@@ -19,6 +18,9 @@ use tokio::sync::{mpsc, oneshot};
 /// Size of a state up to which a snapshot is saved as soon as there are enough entries, because that costs almost
 /// nothing.
 const SMALL_STATE_BYTES: u64 = 16 << 20;
+
+/// Factor by which a larger state may exceed the configured number of entries, so that a restart stays quick.
+const LARGE_STATE_FACTOR: u64 = 10;
 
 /// Size of applied entries, in bytes, at which a snapshot is due regardless of their number. For a very large state,
 /// the threshold is higher.
@@ -93,6 +95,13 @@ impl Snapshots {
         if due && state.index() >= self.retry && self.saving.is_none() {
             self.begin(state, voters);
         }
+    }
+
+    /// Returns the part of the backlog that a snapshot of `state` would remove.
+    pub fn backlog(&self, state: &StateMachine) -> Backlog {
+        let factor = if state.tree().bytes() <= SMALL_STATE_BYTES { 1 } else { LARGE_STATE_FACTOR };
+        let max_entries = self.config.snapshot_entries.saturating_mul(factor).max(self.retry.saturating_sub(self.last));
+        Backlog { entries: state.index().saturating_sub(self.last), max_entries, proposals: 0 }
     }
 
     /// Saves a snapshot even if none is due, and notifies `to` when it is durable. Drops `to` if another is being
@@ -194,8 +203,10 @@ impl SinceSnapshot {
         let worth = if state_bytes <= SMALL_STATE_BYTES { 0 } else { state_bytes / 4 };
         let shrunk = self.held > SMALL_STATE_BYTES && state_bytes < self.held / 2;
         let many = self.entries >= snapshot_entries && self.bytes >= worth;
-        let lingers = self.age >= LARGE_LOG_MAX_AGE && self.bytes >= state_bytes.max(LARGE_LOG_BYTES);
-        let large = self.bytes >= worth.max(MAX_LOG_BYTES) || self.entries >= snapshot_entries.saturating_mul(10);
+        let lingers = self.age >= rt::knobs::timer("age of a large log", LARGE_LOG_MAX_AGE)
+            && self.bytes >= state_bytes.max(LARGE_LOG_BYTES);
+        let large = self.bytes >= worth.max(MAX_LOG_BYTES)
+            || self.entries >= snapshot_entries.saturating_mul(LARGE_STATE_FACTOR);
         shrunk || many || lingers || large
     }
 }

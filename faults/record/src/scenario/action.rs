@@ -88,6 +88,10 @@ fn check_hosts_exist(what: &FaultAction, config: &Config) -> Result<(), String> 
 /// Checks that the action can hit hosts of this class.
 pub(super) fn check_target(what: &FaultAction, class: HostClass, config: &Config) -> Result<(), String> {
     match what {
+        Partition { cut: Cut::Peers, .. } if class != HostClass::Member => {
+            Err("this mode can only target servers; to cut other hosts apart, replace it with `from = \"n2\"`"
+                .to_owned())
+        }
         Flood { .. }
         | Reconfigure { .. }
         | StandStill { .. }
@@ -96,7 +100,7 @@ pub(super) fn check_target(what: &FaultAction, class: HostClass, config: &Config
         | Lag { .. }
         | Withhold { .. }
         | Fuse { .. }
-        | Partition { cut: Cut::Peers | Cut::Thread, .. }
+        | Partition { cut: Cut::Thread, .. }
             if class != HostClass::Member =>
         {
             Err("this fault can only target servers".to_owned())
@@ -144,6 +148,14 @@ fn check_links(what: &FaultAction, config: &Config) -> Result<(), String> {
         Partition { cut: cut @ (Cut::Peers | Cut::Bridge | Cut::Thread), .. } => {
             cut_links(&hosts, cut, topology).is_empty()
         }
+        Partition { side, cut: cut @ Cut::Between(_) } if is_named(side) => {
+            let nodes = config.cluster.as_ref().map_or(0, |cluster| cluster.nodes);
+            let all = Topology { members, client_hosts: config.client_hosts, nodes };
+            if cut_links(&resolve(side, &Situation::default(), all), cut, all).is_empty() {
+                return Err("`from` has every host of `target`, so no link is cut; name other hosts".to_owned());
+            }
+            false
+        }
         Lag { .. } => lagging_links(&hosts, topology).next().is_none(),
         Clog { target: Target::Member(member), to } => member == to,
         Clog { target: Target::Members(members), to } => members.contains(to),
@@ -153,6 +165,12 @@ fn check_links(what: &FaultAction, config: &Config) -> Result<(), String> {
         return Err("this fault affects no link; leave the servers at the other end out of its target".to_owned());
     }
     Ok(())
+}
+
+/// Returns whether the hosts of a target are known before the trial.
+pub(super) fn is_named(target: &Target) -> bool {
+    use Target::*;
+    matches!(target, Member(_) | Members(_) | Node(_) | Nodes(_) | Hosts { .. } | Client(_))
 }
 
 fn check_strength(what: &FaultAction) -> Result<(), String> {
@@ -201,7 +219,7 @@ pub(super) fn why_it_ends(what: &FaultAction) -> Option<&'static str> {
         Replace { .. } | Reconfigure { .. } | Restart { .. } => Some("the process starts again at its end"),
         Shutdown { .. } => Some("the node starts again at its end"),
         Fuse { .. } => Some("it breaks each connection once"),
-        _ => happens_once(what).then_some("it happens once"),
+        _ => what.happens_once().then_some("it happens once"),
     }
 }
 
@@ -213,13 +231,8 @@ pub(super) fn acts_at_once(what: &FaultAction) -> bool {
         PowerLoss { .. } | Lost { .. } | Membership { .. } => true,
         Cloud(Terminate { .. } | Reclaim { .. } | LostZone { .. }) => true,
         Cloud(NewTemplate { .. } | ReplaceGroup { .. } | Suspend { .. } | FullQuota) => true,
-        _ => happens_once(what),
+        _ => what.happens_once(),
     }
-}
-
-pub(super) fn happens_once(what: &FaultAction) -> bool {
-    matches!(what, Reset { .. } | ClockJump { .. } | Flush { .. })
-        || matches!(what, Containers { fault: ContainerFault::Crash | ContainerFault::OutOfMemory, .. })
 }
 
 /// Returns the kind under which checkers look for this fault: `power-loss` on a node is `node-power-loss`.

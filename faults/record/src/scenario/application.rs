@@ -9,8 +9,8 @@ use std::path::Path;
 use toml::de::{DeTable, Deserializer};
 
 /// The keys of a scenario file that are not settings of drills.
-pub const SCENARIO_KEYS: [&str; 10] =
-    ["base", "topology", "workload", "size", "time", "faults", "strikes", "steps", "manifests", "namespace"];
+pub const SCENARIO_KEYS: [&str; 11] =
+    ["accept", "base", "topology", "workload", "size", "time", "faults", "strikes", "steps", "manifests", "namespace"];
 
 /// A function that reads the manifests of a scenario. Its error names the file and the line.
 pub type ReadApplication<'a> = &'a dyn Fn(&ApplicationFile<'_>) -> Result<LoadedApplication, String>;
@@ -34,6 +34,8 @@ pub struct LoadedApplication {
     pub application: Application,
     /// The labels of each kind of pod.
     pub pods: Vec<BTreeMap<String, String>>,
+    /// The names of its workloads, Services and Ingresses, as verdicts show them.
+    pub subjects: Vec<String>,
 }
 
 impl LoadedApplication {

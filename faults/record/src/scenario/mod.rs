@@ -22,6 +22,7 @@ pub use marks::check_marks;
 pub use steps::{ChangeStep, Places, example_step, step_of, written_step};
 
 use crate::{CONVERGE_NS, Cluster, Config, FAILOVER_NS, FaultRules, Habit, Size, with_nearest};
+use crate::{Inspected, Probe};
 use faults::{Fault, Kind, Ns, Swarm};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -114,11 +115,17 @@ pub fn parse_scenario(
         line: error.line(text),
         text: error.text,
     };
+    if text.len() > MAX_FILE_BYTES {
+        let text = format!("the file has over {} MB; let steps `repeat` instead of listing them", MAX_FILE_BYTES >> 20);
+        return Err(located(InvalidSetting { at: 0, text }));
+    }
     let file: File = toml::from_str(text).map_err(|error| {
         let at = error.span().map_or(0, |span| span.start);
         located(InvalidSetting { at, text: parser_message(error.message(), text, at) })
     })?;
+    steps::check_count(&file.steps).map_err(located)?;
     let (mut config, swarm) = file.config(path, bases).map_err(located)?;
+    let mut subjects = Vec::new();
     let changes = steps::changes(&file.steps).map_err(located)?;
     let places = match &file.manifests {
         Some(manifests) => {
@@ -134,11 +141,14 @@ pub fn parse_scenario(
                 changes: &changes,
             };
             let read = read.ok_or(ScenarioError::HasManifests)?;
-            read(&application).map_err(ScenarioError::Application)?.add_to(&mut config)
+            let loaded = read(&application).map_err(ScenarioError::Application)?;
+            subjects.clone_from(&loaded.subjects);
+            loaded.add_to(&mut config)
         }
         None => file.check_no_application(&changes).map(|()| Places::of(&config)).map_err(located)?,
     };
     file.add_faults(&mut config, &swarm, &places).map_err(located)?;
+    config.accepted = file.accepted(&subjects).map_err(located)?;
     Ok(config)
 }
 
@@ -195,6 +205,8 @@ struct File {
     strikes: Vec<Strike>,
     #[serde(default)]
     steps: Vec<WrittenStep>,
+    #[serde(default)]
+    accept: Vec<Spanned<String>>,
     manifests: Option<Spanned<Vec<String>>>,
     namespace: Option<Spanned<String>>,
     expect: OfDrills,
@@ -273,8 +285,11 @@ const KEYS: RangeInclusive<u32> = 1..=10_000;
 const PERMILLE: RangeInclusive<u32> = 0..=1_000;
 /// Each kind has a limited range of fault ids, and one injection may use several of them.
 const ATTACKS_PER_KIND: RangeInclusive<u32> = 1..=100;
-/// The upper limit is more than a day, which is longer than any useful trial.
-const SECONDS: RangeInclusive<u32> = 1..=100_000;
+/// The upper limit is a month, whose record takes gigabytes even in an idle cluster.
+const SECONDS: RangeInclusive<u32> = 1..=31 * 86_400;
+
+/// Room for the most steps that a file may have.
+const MAX_FILE_BYTES: usize = 2 << 20;
 
 const SECOND_NS: Ns = 1_000_000_000;
 
@@ -318,6 +333,7 @@ fn blank() -> Config {
         themed: false,
         steps: None,
         application: None,
+        accepted: Vec::new(),
     }
 }
 
@@ -369,6 +385,17 @@ impl File {
             }
         }
         Ok(())
+    }
+
+    /// Returns the entries of `accept`. A misspelt one would accept nothing.
+    fn accepted(&self, of_application: &[String]) -> Result<Vec<String>, InvalidSetting> {
+        let built_in = Probe::ALL.map(Probe::name).into_iter().chain(Inspected::ALL.map(Inspected::name));
+        let known: Vec<&str> = built_in.chain(of_application.iter().map(String::as_str)).collect();
+        if let Some(unknown) = self.accept.iter().find(|it| !known.contains(&it.get_ref().as_str())) {
+            let text = format!("`accept` has {:?}; allowed: {}", unknown.get_ref(), known.join(", "));
+            return Err(invalid_setting(unknown, text));
+        }
+        Ok(self.accept.iter().map(|it| it.get_ref().clone()).collect())
     }
 
     fn check_no_application(&self, changes: &[ChangeStep]) -> Result<(), InvalidSetting> {
@@ -575,7 +602,10 @@ fn check_kind_applies(kind: Kind, config: &Config) -> Result<(), String> {
     if !config.has_cloud() && Kind::of_cloud().any(|it| it == kind) {
         return Err(format!("{name} needs a cloud; use `base = \"cloud\"`, and include `cloud` if you set `habits`"));
     }
-    if config.cluster.is_some() || Kind::of_store().any(|it| it == kind) || kind.outlasts() {
+    if config.cluster.is_some()
+        || Kind::of_store().any(|it| it == kind)
+        || matches!(kind, Kind::Frozen | Kind::PartitionBetween)
+    {
         return Ok(());
     }
     let names: Vec<&str> = Kind::of_store().map(Kind::name).collect();

@@ -23,6 +23,7 @@ fn bases() -> Vec<Base> {
         themed: false,
         steps: None,
         application: None,
+        accepted: Vec::new(),
     };
     let cluster = Cluster {
         nodes: 4,
@@ -413,4 +414,32 @@ fn a_wrong_step_is_refused_with_its_line_and_the_nearest_word() {
     assert!(read_error("steps = [{ at = '1s', aply = 'a.yaml' }]").1.contains("the nearest to `aply` is `apply`"));
     assert!(read_error("steps = [{ at = '1s', apply = 'a.yaml' }]").1.contains("add `manifests"));
     assert!(read_error("manifest = ['a.yaml']").1.ends_with("the nearest is `manifests`"));
+}
+
+#[test]
+fn a_cut_between_two_sets_of_hosts_repeats_after_days() {
+    let cut = "fault = 'partition', target = 'n1', from = ['n2', 's3'], for = '5s'";
+    let config = read_valid(&format!("steps = [{{ at = '2d', {cut}, repeat = {{ every = '1m', times = 3 }} }}]"));
+    assert_eq!(config.faults_ns, 172_925 * SECOND_NS);
+    let faults = config.rules.unwrap().strikes;
+    assert_eq!(BTreeSet::from_iter(faults.iter().map(|it| it.id)).len(), 3);
+    assert!(faults.iter().all(|it| step_of(it) == Some(1)));
+    let last = r#"{ at = "172920s", fault = "partition-between", target = "n1", from = ["s3", "n2"], for = "5s" }"#;
+    assert_eq!(written_step(&faults[2]), last);
+}
+
+#[test]
+fn useless_cuts_repetitions_and_times_are_refused() {
+    for (step, error) in [
+        ("at = '1s', fault = 'partition', from = 'nodes'", "no link is cut"),
+        ("at = '1s', fault = 'partition', from = 'leader'", "make \"leader\" the `target`"),
+        ("at = '1s', fault = 'kill', repeat = { every = '5s', times = 2 }", "add `for`"),
+        ("at = '1s', fault = 'kill', for = '5s', repeat = { every = '5s', times = 2 }", "raise `every`"),
+        ("at = '32d', fault = 'kill'", "within 31 days"),
+        ("at = '5000000h', fault = 'kill'", "is too long"),
+    ] {
+        let (_, text) = read_error(&format!("steps = [{{ target = 'n1', {step} }}]"));
+        assert!(text.contains(error), "{text}");
+    }
+    assert!(read_error("base = 'squall'\naccept = ['pods']").1.contains("allowed: API writes"));
 }

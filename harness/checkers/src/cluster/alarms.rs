@@ -5,7 +5,8 @@ use super::failover::c111_no_needless_failover::is_excused;
 use super::{World, availability, excuses};
 use crate::findings::Findings;
 use faults::aim::Host;
-use faults::{DiskFault, FaultAction, Kind, Ns, Work};
+use faults::{Ns, Work};
+use record::Assumption::{NoPause, NodeData, Power, Processes, Speed, Webhooks};
 use record::{ALARM_NS, Guarantee, Strike, Verdict};
 
 /// Judges a fault that never ends, and beside which only nodes are lost, as in a cell of the matrix. Each second in
@@ -13,13 +14,13 @@ use record::{ALARM_NS, Guarantee, Strike, Verdict};
 pub(crate) fn name_faults(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C119);
     let record = world.record;
-    let strikes: Vec<&Strike> = record.strikes.iter().filter(|it| it.kind != Kind::NodeLost).collect();
+    let strikes: Vec<&Strike> = record.strikes.iter().filter(|it| !record.breaks(it, &[NodeData])).collect();
     let strike = match strikes[..] {
         [strike] if strike.until_ns >= record.ended_ns && strike.clients.is_empty() => strike,
         _ => return findings.verdict(),
     };
     // With no server to ask, `status` fails by itself.
-    let stops = matches!(strike.kind, Kind::Kill | Kind::PowerLoss | Kind::Pause);
+    let stops = record.breaks(strike, &[Processes, Power, NoPause]);
     if stops && strike.members.len() == record.config.members as usize {
         return findings.verdict();
     }
@@ -78,18 +79,7 @@ fn problems<'a>(world: &World<'a>, member: u32, at_ns: Ns) -> &'a [String] {
 /// Returns whether a fault takes one of three servers, or a link between two. One that only slows them leaves them
 /// able to form a majority, and is judged by the probes.
 fn uses_up_tolerance(world: &World<'_>, strike: &Strike) -> bool {
-    use FaultAction::{ClockDrift, Delay, Disk, Loss, Rate, SlowCpu};
-    let only_slows = matches!(
-        world.action(strike),
-        Some(
-            Loss { .. }
-                | Delay { .. }
-                | Rate { .. }
-                | ClockDrift { .. }
-                | SlowCpu { .. }
-                | Disk { fault: DiskFault::Slow(_), .. }
-        )
-    );
+    let only_slows = world.record.breaks(strike, &[Speed]);
     let harm = excuses::harm(world.record, strike);
     let cuts = harm.severed.iter().any(|link| matches!(link, (Host::Member(_), Host::Member(_))));
     let disables = harm.impaired.is_some_and(|work| work <= Work::Watching);
@@ -101,7 +91,7 @@ fn uses_up_tolerance(world: &World<'_>, strike: &Strike) -> bool {
 fn is_named(world: &World<'_>, strike: &Strike, at_ns: Ns, needs_witness: bool) -> bool {
     let mut culprits: Vec<String> = strike.members.iter().map(|member| format!("s{}", member + 1)).collect();
     culprits.extend(strike.nodes.iter().copied().map(node_name));
-    let is_webhook = strike.kind == Kind::WebhookHang;
+    let is_webhook = world.record.breaks(strike, &[Webhooks]);
     let names = |member, problem: &String| {
         let mut words = problem.split(": ").take(1).flat_map(|action| action.split([' ', ',']));
         match (is_webhook, strike.members.contains(&member)) {
@@ -118,6 +108,7 @@ mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use crate::history_builder::seconds;
+    use faults::Kind;
     use record::Alarm;
 
     /// Returns the numbers of violations of both guarantees, if s1 is down from 100 s and one server raises an alarm.

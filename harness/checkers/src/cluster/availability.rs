@@ -7,7 +7,7 @@ use super::runs::instances;
 use crate::findings::Findings;
 use faults::aim::Host;
 use faults::{Ns, Work};
-use record::{Availability, CONVERGE_NS, Probe, ProbeAttempt, ProbeOutage, Verdict};
+use record::{Availability, CONVERGE_NS, Probe, ProbeAttempt, ProbeOutage, Record, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) fn writes(world: &World<'_>) -> Verdict {
@@ -31,20 +31,38 @@ fn check(world: &World<'_>, probe: Probe) -> Verdict {
     let mut findings = Findings::of(probe.guarantee());
     let bound_ns = probe.guarantee().guaranteed().bound_ns.expect("a probe has a bound") + world.record.slack_ns;
     let expected = expected(world, probe);
+    let shown_ns = |ns: Ns| ns.saturating_sub(world.record.origin_ns());
     let could_fail = |it: &&ProbeAttempt| longest_overlap_ns(&expected, (it.from_ns, Ns::MAX)) > bound_ns;
     findings.tested(attempts(world, probe).filter(could_fail).count() as u64);
     for (outage, error) in outages(world, probe, &expected) {
         findings.took(outage.judged_ns);
         if outage.judged_ns > bound_ns {
             let [from_s, until_s, judged_s] =
-                [outage.from_ns, outage.until_ns, outage.judged_ns].map(|ns| ns / SECOND_NS);
+                [shown_ns(outage.from_ns), shown_ns(outage.until_ns), outage.judged_ns].map(|ns| ns / SECOND_NS);
             let until = if outage.is_open { "the end".to_owned() } else { format!("{until_s} s") };
             let text =
                 format!("{} failed from {from_s} s to {until}, {judged_s} s without an excuse: {error}", probe.name());
             findings.violated(outage.from_ns + bound_ns, text);
         }
     }
+    // A probe that hangs has no failed attempt to show.
+    if let Some(last) = attempts(world, probe).last().filter(|_| !has_succeeded_since_faults(world.record, probe))
+        && longest_overlap_ns(&expected, (last.until_ns.max(last_fault_ns(world.record)), Ns::MAX)) > bound_ns
+    {
+        findings
+            .violated(world.record.ended_ns, format!("{} never succeeded after the last fault began", probe.name()));
+    }
     findings.verdict()
+}
+
+/// Returns whether an attempt has succeeded that began after the last fault did.
+pub(crate) fn has_succeeded_since_faults(record: &Record, probe: Probe) -> bool {
+    let since_ns = last_fault_ns(record);
+    record.cluster.probes.iter().rev().any(|it| it.probe == probe && it.from_ns >= since_ns && it.result.is_ok())
+}
+
+fn last_fault_ns(record: &Record) -> Ns {
+    record.strikes.iter().map(|strike| strike.from_ns).max().unwrap_or(0)
 }
 
 /// Returns the outages and the excused time of each probe that ran.
@@ -160,6 +178,28 @@ mod tests {
         assert_eq!(excused(&[0], &[1, 2]), [false; 4]);
         assert_eq!(excused(&[0, 1], &[]), [true, true, true, false]);
         assert_eq!(excused(&[], &[0, 1, 2]), [false, false, true, true]);
+    }
+
+    #[test]
+    fn a_probe_that_falls_silent_before_the_last_fault_fails() {
+        let mut history = failing(Probe::Pod, &(0..0));
+        history.record.cluster.probes.retain(|it| it.from_ns < 20 * SECOND_NS);
+        history.strike(Kind::PowerLoss, 20, 600).members = vec![0];
+        history.flags(pods, "never succeeded after the last fault began");
+    }
+
+    #[test]
+    fn a_failed_inspection_is_excused_only_by_a_fault_on_its_host_or_on_a_majority() {
+        let results = [(vec![1], false), (vec![0], true), (vec![1, 2], false)].map(|(members, is_touched)| {
+            let mut history = ClusterHistoryBuilder::new();
+            history.strike(Kind::PowerLoss, 20, 600).members = members;
+            let problem = Some("is not ready".to_owned());
+            let role = record::Inspected::Server;
+            history.record.inspections.push(record::Inspection { role, number: 0, is_touched, took_ns: 0, problem });
+            assert_eq!(crate::evidence::unproven(&history.record)[0].obstacle, "s1 is not ready");
+            crate::evidence::inspection(&history.record).unwrap().violations.len()
+        });
+        assert_eq!(results, [1, 0, 0]);
     }
 
     #[test]

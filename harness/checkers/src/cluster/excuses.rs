@@ -109,7 +109,7 @@ pub(crate) fn harm(record: &Record, strike: &Strike) -> Harm {
     let nodes = config.cluster.as_ref().map_or(0, |cluster| cluster.nodes);
     let topology = Topology { members: config.members, client_hosts: config.client_hosts, nodes };
     let unknown = || Harm { impaired: Some(Work::Serving), severed: Vec::new() };
-    crate::action(record, strike).map_or_else(unknown, |what| faults::harm(what, &hosts(strike), topology))
+    record.action(strike).map_or_else(unknown, |what| faults::harm(what, &hosts(strike), topology))
 }
 
 fn hosts(strike: &Strike) -> Vec<Host> {

@@ -5,8 +5,8 @@ use super::{Commit, Node, Object, Pod, World};
 use crate::log::Log;
 use api::core::v1::{Container, NodeCondition, PodCondition, ResourceRequirements, Taint, Toleration};
 use api::{Quantity, QuantityText};
-use faults::{FaultAction, Kind, Ns, Scope};
-use record::{CONVERGE_NS, ClusterEvent, Record, Strike, WatchEvent};
+use faults::{Kind, Ns, Scope};
+use record::{Assumption, CONVERGE_NS, ClusterEvent, Record, Strike, WatchEvent};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Bound;
@@ -310,9 +310,9 @@ pub(crate) fn contains(cidr: &str, ip: &str) -> bool {
 // Faults and clocks.
 
 impl World<'_> {
-    /// Returns the action of an injected fault, if the schedule has it.
-    pub(crate) fn action(&self, strike: &Strike) -> Option<&FaultAction> {
-        crate::action(self.record, strike)
+    /// Returns whether a fault broke one of these assumptions on a node in this interval.
+    pub(crate) fn is_broken_on(&self, node: u32, from_ns: Ns, until_ns: Ns, assumptions: &[Assumption]) -> bool {
+        self.strikes_on_node(node, from_ns, until_ns).any(|strike| self.record.breaks(strike, assumptions))
     }
 
     /// Returns the faults on a node that overlap this interval.
@@ -340,7 +340,7 @@ impl World<'_> {
             matches!(sight, ClusterEvent::NodeDown { at_ns, node: of, wiped: true }
                 if *of == node && times.contains(at_ns))
         });
-        wiped || self.strikes_on_node(node, from_ns, until_ns).any(|strike| strike.kind == Kind::NodeLost)
+        wiped || self.is_broken_on(node, from_ns, until_ns, &[Assumption::NodeData])
     }
 
     /// Returns whether a node was without power at some time in this interval. Uses the node's events, because the
@@ -395,28 +395,8 @@ fn skew_among(record: &Record, at_ns: Ns, counts: impl Fn(&Strike) -> bool) -> N
     let wrong = |strike: &Strike| -> Ns {
         let lasted = strike.until_ns.min(at_ns).saturating_sub(strike.from_ns);
         let active = strike.from_ns <= at_ns && at_ns <= strike.until_ns.saturating_add(SECOND_NS);
-        match crate::action(record, strike) {
-            Some(FaultAction::ClockOffset { offset_ns, .. }) => {
-                if active {
-                    offset_ns.unsigned_abs()
-                } else {
-                    0
-                }
-            }
-            Some(FaultAction::ClockSteps { step_ns, .. }) => {
-                if active {
-                    step_ns.unsigned_abs()
-                } else {
-                    0
-                }
-            }
-            Some(FaultAction::ClockDrift { permille, .. }) => lasted / 1000 * Ns::from(permille.abs_diff(1000)),
-            Some(FaultAction::ClockFreeze { .. }) => lasted,
-            Some(FaultAction::ClockJump { ahead_ns, .. }) => *ahead_ns,
-            Some(_) => 0,
-            // The fault is not in the schedule, so the skew is unknown.
-            None => Ns::MAX,
-        }
+        // If the fault is not in the schedule, the skew is unknown.
+        record.action(strike).map_or(Ns::MAX, |action| action.skew_ns(lasted, active))
     };
     let strikes = record.strikes.iter().filter(|strike| is_clock_fault(strike.kind) && counts(strike));
     strikes.filter(|strike| strike.from_ns <= at_ns).map(wrong).fold(0, Ns::saturating_add)

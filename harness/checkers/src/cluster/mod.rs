@@ -19,7 +19,7 @@ pub(crate) mod cloud;
 pub(crate) mod controllers;
 mod documents;
 mod excerpts;
-mod excuses;
+pub(crate) mod excuses;
 mod facts;
 pub(crate) mod failover;
 #[cfg(test)]
@@ -42,7 +42,7 @@ pub(crate) use objects::{Budget, Commit, Deployment, Lease, NetworkPolicy, Node,
 pub use scripts::judge_script;
 
 use crate::Assessment;
-use crate::findings::Findings;
+use crate::findings::if_assumed;
 use crate::log::Log;
 use crate::table::{CHECKERS, Checker};
 use facts::{PodLife, Timeline};
@@ -76,7 +76,7 @@ impl World<'_> {
     /// Calls `read` with the `World` of a trial. Returns `None` for a trial without an orchestrator.
     pub(crate) fn with<T>(record: &Record, log: &Log<'_>, read: impl FnOnce(&World<'_>) -> T) -> Option<T> {
         let cluster = record.config.cluster.as_ref()?;
-        let written_ns = record.cluster.writes.iter().map(|write| write.completed_ns).max().unwrap_or(0);
+        let written_ns = user_writes(record).max().unwrap_or(0);
         let excuses = excuses::Excuses::new(record);
         let healed_ns = if is_never_whole(record, &excuses) { record.ended_ns } else { record.last_healed_ns() };
         let quiet_ns = (healed_ns + record.cluster.vantage.backoff_ns()).max(written_ns);
@@ -117,21 +117,15 @@ fn is_never_whole(record: &Record, excuses: &excuses::Excuses) -> bool {
     lasting.any(|strike| strike.members.is_empty() || excuses.excused_ns((ended_ns - 1, ended_ns)) > 0)
 }
 
-/// Guarantees that depend on user requests. They are not checked in trials of conformance tests, which do not record
-/// their requests and which write statuses and bindings themselves.
-const NEED_USER_REQUESTS: [Guarantee; 13] = {
-    use Guarantee::*;
-    [C13, C25, C29, C31, C42, C53, C55, C66, C68, C69, C70, C71, C72]
-};
+/// Returns the times of users' writes. Those of the probes go on to the end, and concern only their own objects.
+fn user_writes(record: &Record) -> impl Iterator<Item = Ns> {
+    let scaled = format!("deployments {}/{}", record::PROBE_NAMESPACE, record::PROBE_DEPLOYMENT);
+    record.cluster.writes.iter().filter(move |write| write.object != scaled).map(|write| write.completed_ns)
+}
 
 /// Checks a trial against all guarantees of an orchestrator, and measures its outages. Returns nothing for a trial
 /// without one.
 pub(crate) fn judge(record: &Record, log: &Log<'_>) -> Assessment {
-    // The other checkers expect pods that can run, and nothing that blocks the API. A user's manifests need not comply.
-    if record.config.application.is_some() {
-        let verdict = |(_, it): &(_, Checker)| if let Checker::Application(check) = it { check(record) } else { None };
-        return Assessment { verdicts: CHECKERS.iter().filter_map(verdict).collect(), ..Assessment::default() };
-    }
     let assess = |world: &World<'_>| Assessment {
         verdicts: verdicts(world),
         outages: outages(world),
@@ -147,38 +141,25 @@ fn outages(world: &World<'_>) -> Vec<Outage> {
     pod_outages::outages(world).into_iter().chain(leaders).chain(traffic).collect()
 }
 
-/// Guarantees that compare only the store's history and the final state, or that allow for restores. The others rely on
-/// observations of clients and nodes, which a restore may have invalidated.
-const JUDGED_ACROSS_RESTORES: &[Guarantee] = {
-    use Guarantee::*;
-    &[
-        C8, C15, C16, C18, C19, C21, C30, C32, C36, C40, C41, C45, C48, C49, C51, C55, C63, C76, C80, C81, C112, C113,
-        C114, C126,
-    ]
-};
-
-/// Checks the record of a restored cluster. Guarantees that cannot be checked there are vacuous.
-pub(crate) fn judge_restored(record: &Record, log: &Log<'_>) -> Assessment {
-    let mut assessment = judge(record, log);
-    for verdict in assessment.verdicts.iter_mut().filter(|it| !JUDGED_ACROSS_RESTORES.contains(&it.guarantee)) {
-        *verdict = Findings::of(verdict.guarantee).verdict();
-    }
-    assessment
-}
-
 fn verdicts(world: &World<'_>) -> Vec<Verdict> {
     let (history, has_tests) = (world.record.cluster.cloud.as_ref(), world.record.config.tests.is_some());
     let vantage = world.record.cluster.vantage;
     // A cloud's load balancers have host names instead of the nodes' addresses, and C95 checks them.
-    let applies = |id| (history.is_none() || id != Guarantee::C45) && !(has_tests && NEED_USER_REQUESTS.contains(&id));
+    let applies = |id| history.is_none() || id != Guarantee::C45;
     let verdict = |(id, checker): &(Guarantee, Checker)| match checker {
-        Checker::Cluster(check) => applies(*id).then(|| check(world)),
-        Checker::Tests(check) => has_tests.then(|| check(world)),
-        Checker::Cloud(checks) => history.map(|history| cloud::verdict(*id, checks, world, history)),
+        Checker::Cluster(check) => applies(*id).then(|| if_assumed(world.record, *id, || check(world))),
+        Checker::Tests(check) => has_tests.then(|| if_assumed(world.record, *id, || check(world))),
+        Checker::Cloud(checks) => {
+            history.map(|it| if_assumed(world.record, *id, || cloud::verdict(*id, checks, world, it)))
+        }
         Checker::Store(_) if *id == Guarantee::C2 && !vantage.is_inside() => {
             Some(apiserver::c2_acknowledged_writes::check(world))
         }
-        Checker::Store(_) | Checker::Operations(_) | Checker::Application(_) | Checker::Scripts => None,
+        Checker::Store(_)
+        | Checker::Operations(_)
+        | Checker::Application(_)
+        | Checker::Inspection(_)
+        | Checker::Scripts => None,
     };
     CHECKERS.iter().filter(|(id, _)| vantage.judges(*id)).filter_map(verdict).collect()
 }

@@ -6,9 +6,11 @@ use super::World;
 use super::excuses::{Period, gaps, harms};
 use super::facts::{SECOND_NS, node_name};
 use crate::findings::Findings;
-use faults::{FaultAction, Kind, Ns};
-use record::{CONVERGE_NS, FAIR_NS, LOADED_WRITE_NS, RECOVERY_NS};
-use record::{ClusterEvent, Guarantee, Observation, Probe, Strike, Verdict};
+use faults::Ns;
+use record::Assumption::{Cpu, NoLoad, Webhooks};
+use record::{
+    CONVERGE_NS, ClusterEvent, FAIR_NS, Guarantee, LOADED_WRITE_NS, Observation, Probe, RECOVERY_NS, Strike, Verdict,
+};
 
 pub(crate) fn stays_up(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C116);
@@ -50,7 +52,7 @@ pub(crate) fn is_fair(world: &World<'_>) -> Verdict {
 
 pub(crate) fn recovers(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C118);
-    for strike in world.record.strikes.iter().filter(|it| it.kind.is_load() || it.kind == Kind::CpuSlow) {
+    for strike in world.record.strikes.iter().filter(|it| world.record.breaks(it, &[NoLoad, Cpu])) {
         let from_ns = strike.until_ns + RECOVERY_NS;
         let when = format!("although {} ended at {} s", strike.kind.name(), strike.until_ns / SECOND_NS);
         for period in judged(world, (from_ns, from_ns + CONVERGE_NS)) {
@@ -64,11 +66,11 @@ pub(crate) fn recovers(world: &World<'_>) -> Verdict {
 fn judged(world: &World<'_>, (from_ns, until_ns): Period) -> Vec<Period> {
     let record = world.record;
     let disturbs = |it: &&Strike| {
-        (!it.members.is_empty() && !it.kind.is_load()) || matches!(world.action(it), Some(FaultAction::Webhook { .. }))
+        (!it.members.is_empty() && !it.kind.is_load()) || record.breaks(it, &Guarantee::C116.assumed(Webhooks))
     };
     // Other faults have their own bound for a recovery.
     let settle_ns =
-        |it: &Strike| if it.kind == Kind::CpuSlow || !harms(record, it) { RECOVERY_NS } else { CONVERGE_NS };
+        |it: &Strike| if record.breaks(it, &[Cpu]) || !harms(record, it) { RECOVERY_NS } else { CONVERGE_NS };
     let disturbed = record.strikes.iter().filter(disturbs).map(|it| (it.from_ns, it.until_ns + settle_ns(it)));
     let first_pod = record.cluster.probes.iter().find(|it| it.probe == Probe::Pod && it.result.is_ok());
     let started_ns = first_pod.map_or(CONVERGE_NS, |it| it.until_ns);
@@ -123,6 +125,7 @@ mod tests {
     use crate::cluster::facts::CONTROLLERS;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use crate::history_builder::seconds;
+    use faults::Kind;
     use record::{Flood, ProbeAttempt};
 
     /// Returns the numbers of violations of the three guarantees, for a flood of s1 from 100 s to 110 s.

@@ -80,7 +80,7 @@ fn outage(world: &World<'_>, owner: &str, uptimes: &[Uptime<'_>], ended: &Uptime
     let strikes = world.record.strikes.iter().enumerate().filter(|(_, it)| can_cause(it.kind));
     let (strike, cause) = strikes
         .filter(|(_, it)| it.nodes.contains(&node) && (it.from_ns..=it.until_ns + world.sample_ns()).contains(&down_ns))
-        .max_by_key(|(_, it)| (loses_nodes(it.kind), it.from_ns))?;
+        .max_by_key(|(_, it)| (loses_nodes(world, it), it.from_ns))?;
 
     let serving = |at_ns: Ns| uptimes.iter().filter(|uptime| uptime.times.contains(&at_ns)).count();
     let (wanted, scaled_ns) = size(world, pod, owner, down_ns)?;
@@ -94,7 +94,7 @@ fn outage(world: &World<'_>, owner: &str, uptimes: &[Uptime<'_>], ended: &Uptime
         return None;
     }
     let is_replaced = |at_ns: Ns| at_ns <= cause.until_ns && !at(ended.life, at_ns).is_some_and(is_active);
-    let failed_over = loses_nodes(cause.kind) && until_ns.is_some_and(is_replaced);
+    let failed_over = loses_nodes(world, cause) && until_ns.is_some_and(is_replaced);
     let recovery = if failed_over { Recovery::Failover } else { Recovery::PodsReady };
     Some(Outage { strike, recovery, from_ns: cause.from_ns.max(ended.times.start), until_ns })
 }

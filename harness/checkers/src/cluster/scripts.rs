@@ -104,6 +104,7 @@ pub fn judge_script(record: &Record) -> Vec<Verdict> {
             Checker::Store(_)
             | Checker::Operations(_)
             | Checker::Application(_)
+            | Checker::Inspection(_)
             | Checker::Tests(_)
             | Checker::Cloud(_)
             | Checker::Scripts => None,

@@ -7,8 +7,8 @@
 use super::leases::seconds_ns;
 use crate::History;
 use crate::findings::Findings;
-use faults::{FaultAction, Kind, Ns};
-use record::{Guarantee, Operation, Outcome, Record, Reply, Request, Strike, Verdict};
+use faults::Ns;
+use record::{Assumption, Guarantee, Operation, Outcome, Record, Reply, Request, Strike, Verdict};
 use std::collections::BTreeSet;
 
 /// Fastest clock rate, in thousandths, for which the guarantee holds.
@@ -99,13 +99,13 @@ fn describe_operation(op: &Operation) -> String {
 /// Returns the times at which a member's clock ran too fast for the guarantee. Several drifts of one member multiply,
 /// and a jump happens in an instant.
 fn too_fast(record: &Record) -> Vec<(Ns, Ns)> {
-    let drifts: Vec<(&Strike, u64)> = record
-        .strikes
-        .iter()
-        .filter(|strike| strike.kind == Kind::ClockDrift)
-        .map(|strike| (strike, rate_permille(record, strike)))
-        .collect();
-    let jumps = |strike: &&Strike| strike.kind == Kind::ClockJump && !strike.members.is_empty();
+    let drift = |strike| Some((strike, u64::from(record.action(strike)?.drift_permille()?)));
+    let drifts: Vec<(&Strike, u64)> = record.strikes.iter().filter_map(drift).collect();
+    let jumps = |strike: &&Strike| {
+        record.breaks(strike, &Guarantee::C9.assumed(Assumption::ClockRates))
+            && !strike.members.is_empty()
+            && record.action(strike).is_none_or(|action| action.happens_once())
+    };
     let mut fast: Vec<(Ns, Ns)> =
         record.strikes.iter().filter(jumps).map(|strike| (strike.from_ns, strike.from_ns + 1)).collect();
     // A rate also rises when a slow drift ends.
@@ -124,19 +124,11 @@ fn too_fast(record: &Record) -> Vec<(Ns, Ns)> {
     fast
 }
 
-/// Returns the clock rate of a drift. If the schedule no longer has the fault, assumes one that is too fast.
-fn rate_permille(record: &Record, strike: &Strike) -> u64 {
-    match crate::action(record, strike) {
-        Some(FaultAction::ClockDrift { permille, .. }) => u64::from(*permille),
-        Some(_) | None => FASTEST_PERMILLE + 1,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::history_builder::{HistoryBuilder, seconds};
-    use faults::{Fault, Kind, Target, Trigger};
+    use faults::{Fault, FaultAction, Kind, Target, Trigger};
 
     /// A lease of 11 s that is kept alive at 6 s and gone at 21 s.
     fn good() -> HistoryBuilder {

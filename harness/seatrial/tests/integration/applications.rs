@@ -10,7 +10,7 @@ const PASSWORD: &str = "hunter2-of-the-test";
 const HEAD: &str =
     "manifests = ['web.yaml']\ntopology = { servers = 1, nodes = 2, zones = 2 }\ntime.calm_seconds = 1\n";
 
-fn folder(name: &str) -> Folder {
+pub fn folder(name: &str) -> Folder {
     let folder = Folder::new(name);
     let web = format!(
         "apiVersion: apps/v1
@@ -71,6 +71,70 @@ fn an_outage_is_measured_without_servers_and_fails_when_it_exceeds_its_limit() {
     );
     assert!(ended.out.contains("of the pods of Deployment web, 2 hung"), "{ended:?}");
     assert_eq!(worst_seconds(&folder, "Service web: outage"), 2);
+}
+
+/// Adds objects to the application.
+fn add(folder: &Folder, objects: &str) {
+    let path = folder.0.join("web.yaml");
+    fs::write(&path, format!("{}---\n{objects}", fs::read_to_string(&path).unwrap())).unwrap();
+}
+
+#[test]
+fn sent_and_computed_requests_agree_on_an_outage() {
+    let folder = folder("agreement");
+    let ingress = "{defaultBackend: {service: {name: web, port: {number: 80}}}}";
+    add(
+        &folder,
+        &format!("{{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {{name: web}}, spec: {ingress}}}"),
+    );
+    let ended = run(&folder, "steps = [{ at = '1s', fault = 'container-crash', target = 'nodes' }]");
+    assert_eq!(ended.code, Some(11), "{ended:?}");
+    let record: record::Record =
+        serde_json::from_slice(&fs::read(folder.0.join("target/trials/1.json")).unwrap()).unwrap();
+    let history = record.cluster.application.unwrap();
+    let (_, endpoints) = history.counts.iter().find(|(name, _)| name == "Service web").unwrap();
+    let computed_ns: u64 = endpoints.windows(2).filter(|it| it[0].1 == 0).map(|it| it[1].0 - it[0].0).sum();
+    let [ingress, service] = &history.requests[..] else { panic!("{:?}", history.requests) };
+    assert!(computed_ns >= 5_000_000_000, "a container takes 5 s to start");
+    assert!(service.outage_ns.abs_diff(computed_ns) <= 1_000_000_000, "{service:?} against {computed_ns}");
+    assert!(ingress.failed > 0 && ingress.failed < ingress.sent, "{ingress:?}");
+}
+
+#[test]
+fn requests_feel_the_network_and_expectations_bound_them() {
+    let folder = folder("requests");
+    for (fault, expectation, effect) in [
+        ("mode = 'loss', percent = 99", "max_outage_seconds = 1", "fails all requests from outside the nodes"),
+        ("mode = 'loss', percent = 99", "max_outage_seconds = 60, max_failed_percent = 1", "max_failed_percent is 1"),
+        ("mode = 'delay', delay = '50ms'", "max_latency_ms = 100", "has a p99 latency of 20"),
+    ] {
+        let step = format!("{{ at = '1s', fault = 'node-link', target = 'nodes', {fault}, for = '15s' }}");
+        let ended = run(&folder, &format!("steps = [{step}]\nexpect = [{{ service = 'web', {expectation} }}]"));
+        assert!(ended.code == Some(11) && ended.out.contains(effect), "{ended:?}");
+    }
+}
+
+#[test]
+fn a_policy_that_admits_only_pods_works_until_a_step_closes_it() {
+    let folder = folder("policy");
+    let spec = "{podSelector: {}, ingress: [{from: [{podSelector: {matchLabels: {app: web}}}]}]}";
+    let policy =
+        format!("{{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {{name: p}}, spec: {spec}}}");
+    add(&folder, &policy);
+    fs::write(folder.0.join("closed.yaml"), policy.replace("app: web", "app: typo")).unwrap();
+    let ended = run(&folder, "steps = [{ at = '7s', apply = 'closed.yaml' }]");
+    assert!(ended.code == Some(11) && ended.out.contains("C126 (expectations) failed at 7."), "{ended:?}");
+}
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn an_application_that_never_heals_passes_only_if_the_file_accepts_that() {
+    let folder = folder("unhealed");
+    let steps = "steps = [{ at = '1s', fault = 'container-sick', mode = 'unready', target = 'pod:app=web' }]";
+    let ended = run(&folder, steps);
+    assert!(ended.code == Some(14) && ended.out.contains("with 1 of 2 replicas ready"), "{ended:?}");
+    let ended = run(&folder, &format!("{steps}\naccept = ['Deployment web']"));
+    assert!(ended.code == Some(0) && ended.out.contains("The file accepts that"), "{ended:?}");
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod campaigns;
 mod commands;
 mod docs;
 mod drill;
+mod lasting;
 mod operator;
 mod operator_input;
 mod real;

@@ -34,6 +34,8 @@ pub(crate) struct NodeContext {
     pub(crate) cpu: Arc<Cpu>,
     pub(crate) executor: Executor,
     pub(crate) task_faults: TaskFaults,
+    /// For each name, a token that every live task of that name shares.
+    pub(crate) task_tokens: Mutex<BTreeMap<&'static str, Arc<()>>>,
     pub(crate) attached: Attached,
     /// Number of times that each random stream was requested.
     streams: Mutex<BTreeMap<String, u64>>,
@@ -45,6 +47,7 @@ impl NodeContext {
         let mut entry = world.host(host);
         entry.starts += 1;
         Arc::new(NodeContext {
+            task_tokens: Mutex::default(),
             name: entry.name.clone(),
             host,
             process: entry.starts,

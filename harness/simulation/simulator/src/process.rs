@@ -44,7 +44,9 @@ impl NodeContext {
         let meter = self.world.meter(name);
         let task = InContext::new(self.clone(), future);
         let usage = Usage::new();
-        let task = Task { task, usage, node: self.clone(), name, supervision, registration: None, delay: None, meter };
+        let _token = Arc::clone(rt::lock(&self.task_tokens).entry(name).or_default());
+        let task =
+            Task { task, usage, _token, node: self.clone(), name, supervision, registration: None, delay: None, meter };
         Box::new(match &self.executor {
             Executor::Madsim(node) => TaskHandle::Madsim(node.spawn(task)),
             Executor::Turmoil(process) => process.spawn(task).map_or(TaskHandle::Gone, TaskHandle::Turmoil),
@@ -98,6 +100,7 @@ struct Task {
     delay: Option<InContext<Sleep>>,
     /// Entry of the profile that counts this task's cost; `None` without profiling.
     meter: Option<u32>,
+    _token: Arc<()>,
     usage: Usage,
 }
 

@@ -162,6 +162,24 @@ impl World {
         })
     }
 
+    /// Returns the number of live tasks of the process on `host`, by name.
+    pub fn tasks(&self, host: HostId) -> BTreeMap<&'static str, usize> {
+        let Some(node) = self.host(host).running.clone() else { return BTreeMap::new() };
+        rt::lock(&node.task_tokens).iter().map(|(name, token)| (*name, Arc::strong_count(token) - 1)).collect()
+    }
+
+    /// Awaits `future`, whose connections come from `source` as those of a pod do, and not from their host's address.
+    pub async fn connecting_from<F: Future>(source: Option<IpAddr>, future: F) -> F::Output {
+        let mut future = std::pin::pin!(future);
+        std::future::poll_fn(|context| {
+            let outer = crate::net::SOURCE.replace(source);
+            let polled = future.as_mut().poll(context);
+            crate::net::SOURCE.set(outer);
+            polled
+        })
+        .await
+    }
+
     /// Cuts the link from `from` to `to`: nothing sent on it arrives, including packets already in flight.
     pub fn cut(&self, from: HostId, to: HostId) {
         self.network(|network| network.set_cut(from.0, to.0, true));

@@ -40,6 +40,7 @@ mod observer;
 mod outcome;
 mod remedy;
 pub mod report;
+mod routes;
 pub mod scenario;
 pub mod settings;
 mod state;

@@ -238,8 +238,9 @@ impl Observer {
             if let Some(old) = change.old::<Pod>().filter(|old| new.as_ref().is_none_or(|new| new.uid() != old.uid())) {
                 self.traffic.container_stopped(old.uid(), None);
                 self.recount(old.uid());
-                self.replicas.remove(old.uid());
-                self.note_progress();
+                if self.replicas.remove(old.uid()).is_some() {
+                    self.note_progress();
+                }
             }
             if let Some(pod) = new {
                 self.pod_changed(pod);

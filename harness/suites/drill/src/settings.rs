@@ -51,6 +51,8 @@ impl Settings {
                     max_outage_seconds: set.max_outage_seconds.or(limits.max_outage_seconds),
                     min_ready: set.min_ready.or(limits.min_ready),
                     max_heal_seconds: set.max_heal_seconds.or(limits.max_heal_seconds),
+                    max_failed_per_million: set.max_failed_per_million.or(limits.max_failed_per_million),
+                    max_latency_ms: set.max_latency_ms.or(limits.max_latency_ms),
                 };
             }
         }
@@ -97,4 +99,10 @@ pub struct Limits {
     pub min_ready: Option<u32>,
     /// The longest time until all replicas of a workload are ready again.
     pub max_heal_seconds: Option<u32>,
+    /// The largest share of a Service's requests that may fail in a scenario.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_failed_per_million: Option<u32>,
+    /// The longest time that 99 % of its successful requests may take.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_latency_ms: Option<u32>,
 }

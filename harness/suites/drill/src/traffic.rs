@@ -265,6 +265,23 @@ impl Traffic {
         called.filter(move |it| !it.client.as_ref().is_some_and(is_absent))
     }
 
+    /// Returns the TCP ports that the clients of a Service call. Those of a headless one are ports of its pods.
+    pub(crate) fn called_ports(&self, service: usize) -> Vec<u16> {
+        let routing = &self.routings[service];
+        if self.model.services[service].is_headless() {
+            let mut workloads =
+                routing.workloads.iter().map(|it| &self.model.workloads[*it]).filter(|it| it.kind != Kind::Job);
+            let Some(first) = workloads.next() else { return Vec::new() };
+            let ports =
+                first.listeners.iter().filter(|(_, container)| **container == first.main).map(|(port, _)| *port);
+            return ports.filter(|port| workloads.clone().all(|it| it.listeners.contains_key(port))).take(1).collect();
+        }
+        let declared = routing.service.iter().flat_map(|it| &it.spec).flat_map(|it| it.ports.iter().flatten());
+        let tcp = declared.filter(|it| it.protocol.as_deref().is_none_or(|it| it == "TCP"));
+        let used = self.in_use(service, &routing.current).map(|it| it.port);
+        used.filter(|port| tcp.clone().any(|it| it.port == i32::from(*port))).collect()
+    }
+
     /// Returns the node of each pod that serves a Service's worst port.
     pub(crate) fn working_endpoints(&self, service: usize) -> Vec<&str> {
         let mut ports: BTreeMap<u16, BTreeMap<&str, &str>> = BTreeMap::new();

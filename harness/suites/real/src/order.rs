@@ -70,6 +70,7 @@ impl Order {
             themed: false,
             steps: None,
             application: None,
+            accepted: Vec::new(),
         };
         config.habits = Some(habits(&config, seed));
         let (directory, schedule) = (std::path::absolute(&directory).unwrap_or(directory), Schedule::default());

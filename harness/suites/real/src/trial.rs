@@ -203,7 +203,7 @@ fn users(order: &Order, recorder: &Recorder, api: ClientConfig) -> Vec<AbortOnDr
         has_disks: false,
     };
     let hosts = 0..order.config.client_hosts;
-    let probes = order.vantage.judges(Guarantee::C112).then(|| cluster::probe_api(setting.clone()));
+    let probes = order.vantage.judges(Guarantee::C112).then(|| cluster::probe_api(setting.clone().into()));
     let clients = hosts.map(|host| cluster::run_host(setting.clone(), host)).chain(probes);
     clients.map(|client| rt::task::spawn("client host", client).abort_on_drop()).collect()
 }

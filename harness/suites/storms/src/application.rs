@@ -3,9 +3,11 @@
 use record::ApplicationHistory;
 use roles::AgentConfig;
 use rt::task::BoxFuture;
+use simulator::HostId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use workloads::cluster::Phases;
 
 /// An application in a running trial. It sees the store and the faults directly, so it is measured without servers too.
 pub trait Application: Send + Sync {
@@ -21,8 +23,11 @@ pub trait Application: Send + Sync {
     /// Receives the effect of the faults whenever one begins or ends.
     fn disrupted(&self, disruption: &Disruption);
 
-    /// Installs the application. Returns whether it has become ready.
-    fn install(self: Arc<Self>) -> BoxFuture<'static, bool>;
+    /// Returns the keys of the taints that its nodes have, or get from a step.
+    fn taints(&self) -> Vec<String>;
+
+    /// Installs the application, and finds out which clients can call it. Returns whether it has become ready.
+    fn install(self: Arc<Self>, hosts: ClientHosts) -> BoxFuture<'static, bool>;
 
     /// Makes the scenario's changes. Returns once the application has healed or is stuck, but not before both phases
     /// are over.
@@ -30,6 +35,15 @@ pub trait Application: Send + Sync {
 
     /// Returns the measurements and the broken expectations, without [`ApplicationHistory::ready_ns`].
     fn finish(&self) -> ApplicationHistory;
+}
+
+/// The hosts from which an application is called.
+#[derive(Clone)]
+pub struct ClientHosts {
+    /// A host that runs a proxy, and is not a node.
+    pub outside: HostId,
+    pub nodes: Vec<HostId>,
+    pub phases: rt::Live<Phases>,
 }
 
 /// The effect of the active faults on requests to pods.
@@ -41,6 +55,8 @@ pub struct Disruption {
     pub isolated: BTreeSet<u32>,
     /// UIDs of the pods that never respond.
     pub hung: BTreeSet<String>,
+    /// Nodes that any fault is on.
+    pub touched: BTreeSet<u32>,
     /// True if a fault is active.
     pub has_faults: bool,
 }

@@ -65,7 +65,7 @@ use stage::{administrator, cloud};
 use std::collections::BTreeSet;
 use workloads::themes::Theme;
 
-pub use application::{Application, Disruption};
+pub use application::{Application, ClientHosts, Disruption};
 pub use linked::{Linked, link, linked, needs_linked};
 pub use simulator::{DiskLies, EPOCH_NS, TaskCost};
 pub use suite::Suite;
@@ -139,6 +139,12 @@ pub fn trial(config: Config, seed: u64) -> Trial {
     if config.is_matrix() && !Cell::of(seed).row.mishaps.is_empty() {
         config.habits = Some([record::Habit::Site].into());
     }
+    if config.is_matrix() && matrix::second_fault(seed).is_some() {
+        config.members = matrix::PAIR_SERVERS;
+    }
+    if config.failover(seed).is_some() {
+        config.cluster.iter_mut().for_each(|cluster| cluster.fast_failover = true);
+    }
     for change in config.application.iter_mut().flat_map(|it| &mut it.changes) {
         change.at_ns += delay_ns(seed, change.step, std::mem::take(&mut change.range_ns));
     }
@@ -162,10 +168,13 @@ fn schedule(config: &Config, seed: u64) -> Schedule {
         return Schedule::default();
     }
     if config.is_matrix() {
-        return Cell::of(seed).schedule(hosts(config));
+        let mut schedule = Cell::of(seed).schedule(hosts(config));
+        schedule.faults.extend(matrix::second_fault(seed));
+        schedule.faults.sort_by_key(|fault| fault.when.earliest());
+        return schedule;
     }
     let mut faults = match &config.rules {
-        None => usual_faults(config, seed).faults,
+        None => with_long_fault(usual_faults(config, seed), config, seed).faults,
         Some(FaultRules { swarm, strikes, ranges }) => {
             let mut written = strikes.clone();
             for &(step, range_ns) in ranges {
@@ -176,6 +185,7 @@ fn schedule(config: &Config, seed: u64) -> Schedule {
         }
     };
     let Config { freeze_minority_permille, faults_ns, calm_ns, .. } = *config;
+    let calm_ns = calm_ns + Schedule { faults: faults.clone() }.healed_ns(faults_ns) - faults_ns;
     let frozen = faults::freeze(freeze_minority_permille, seed, hosts(config), faults_ns, calm_ns);
     let sick = || matrix::sick_server(freeze_minority_permille, seed, hosts(config), faults_ns);
     faults.extend(frozen.or_else(|| sick().filter(|_| config.rules.is_none())));
@@ -202,6 +212,19 @@ fn usual_faults(config: &Config, seed: u64) -> Schedule {
         .unwrap_or_else(|| faults::draw(&usual.favouring(kinds), seed, hosts, faults_ns))
 }
 
+/// Adds the seed's failover, or else sometimes makes a fault last minutes. Conformance tests would time out.
+fn with_long_fault(mut schedule: Schedule, config: &Config, seed: u64) -> Schedule {
+    match config.failover(seed) {
+        Some(failover) => schedule.faults.push(failover.fault),
+        None if config.tests.is_none() => faults::prolong(&mut schedule, LONG_FAULT_PERMILLE, seed),
+        None => {}
+    }
+    schedule
+}
+
+/// Share of the trials without a failover in which one fault lasts minutes, in thousandths. They take twice as long.
+const LONG_FAULT_PERMILLE: u32 = 300;
+
 /// Returns the numbers of hosts that faults can target.
 pub fn hosts(config: &Config) -> Hosts {
     let (nodes, zones) = config.cluster.as_ref().map_or((0, 0), |cluster| (cluster.nodes, cluster.zones));
@@ -221,7 +244,7 @@ pub fn swarm(config: &Config) -> Swarm {
     let (on_permille, quiet_on_permille) = (CLUSTER_ON_PERMILLE, CLUSTER_QUIET_ON_PERMILLE);
     let mut swarm = Swarm { kinds, on_permille, quiet_on_permille, ..Swarm::default() };
     if is_short(config) {
-        // A short trial has no time for a failover, so losing a node would test nothing.
+        // A loss within so short a phase moves no pod. `Config::failover` has one that does.
         swarm.own_permille.remove(&Kind::NodeLost);
     }
     swarm
@@ -249,7 +272,7 @@ pub const SCENARIOS: [(&str, &str); 14] = [
         "an orchestrator of 3 + 10 hosts with 100 pods: Deployments and Services under all kinds of faults",
     ),
     ("harbour", "the same, to which nothing happens"),
-    ("squall", "a small one of 3 + 4 hosts, in three minutes; each seed concentrates on one part of the product"),
+    ("squall", "a small one of 3 + 4 hosts, in a few minutes; each seed concentrates on one part of the product"),
     ("self-healing", "a small one that suffers one fault of each family, and then loses a node"),
     ("bad-week", "a small one whose nodes serve a web site without servers, fill a disk and shut down"),
     (matrix::SCENARIO, "a small one with a fault that never ends; each seed is one kind of fault on one role"),
@@ -280,6 +303,7 @@ pub fn scenario(name: &str) -> Option<Config> {
         themed: false,
         steps: None,
         application: None,
+        accepted: Vec::new(),
     };
     match name {
         "store" => Some(Config { freeze_minority_permille: FREEZE_PERMILLE, ..store }),

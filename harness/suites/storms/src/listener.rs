@@ -113,7 +113,11 @@ impl Listener {
                 drop(observer);
                 (self.notify_storm)(at_ns, from, Sign::Effect(effect));
             }
-            mark::WRITE => observer.wrote(|| Writer::of(event)),
+            mark::WRITE => {
+                let mut writer = Writer::default();
+                event.record(&mut writer);
+                observer.wrote(writer.revision, &writer.user, &writer.agent, writer.epoch);
+            }
             mark::CONTAINER => {
                 let mut fields = ComponentEvent::default();
                 event.record(&mut fields);
@@ -173,14 +177,7 @@ struct Writer {
     revision: i64,
     user: String,
     agent: String,
-}
-
-impl Writer {
-    fn of(event: &Event<'_>) -> (i64, String) {
-        let mut fields = Self::default();
-        event.record(&mut fields);
-        (fields.revision, format!("{} ({})", fields.user, fields.agent))
-    }
+    epoch: String,
 }
 
 impl Visit for Writer {
@@ -189,7 +186,11 @@ impl Visit for Writer {
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        value.clone_into(if field.name() == "user" { &mut self.user } else { &mut self.agent });
+        value.clone_into(match field.name() {
+            "user" => &mut self.user,
+            "epoch" => &mut self.epoch,
+            _ => &mut self.agent,
+        });
     }
 
     fn record_debug(&mut self, _: &Field, _: &dyn Debug) {}

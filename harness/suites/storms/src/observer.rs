@@ -28,6 +28,7 @@ pub struct Observer {
     marks: BTreeMap<String, u64>,
     /// The writer of each revision, if the log is kept.
     writers: Option<BTreeMap<i64, String>>,
+    last_writes: BTreeMap<String, i64>,
     /// The term that each member believes it leads in.
     leading: Vec<Option<u64>>,
     last_leader: Option<u32>,
@@ -50,9 +51,14 @@ pub struct Observed {
     pub(crate) log_hash: u64,
     pub(crate) checkpoints: Vec<u64>,
     pub log: Option<String>,
+}
+
+/// The observations that the checkers judge.
+pub(crate) struct Judged {
     pub(crate) archives: Archives,
     pub(crate) marks: BTreeMap<String, u64>,
     pub(crate) writers: BTreeMap<i64, String>,
+    pub(crate) last_writes: BTreeMap<String, i64>,
 }
 
 /// An event about a member's leadership.
@@ -75,6 +81,7 @@ impl Observer {
             archives: Archives::default(),
             marks: BTreeMap::new(),
             writers: keep_log.then(BTreeMap::new),
+            last_writes: BTreeMap::new(),
             leading: vec![None; members as usize],
             last_leader: None,
             members_worked_ns: vec![0; members as usize],
@@ -234,10 +241,14 @@ impl Observer {
         });
     }
 
-    /// Records a revision with its writer, which `read` returns. This is not part of the log.
-    pub(crate) fn wrote(&mut self, read: impl FnOnce() -> (i64, String)) {
+    /// Records a revision with its writer. This is not part of the log.
+    pub(crate) fn wrote(&mut self, revision: i64, user: &str, agent: &str, epoch: String) {
         if let Some(writers) = &mut self.writers {
-            writers.extend([read()]);
+            writers.insert(revision, format!("{user} ({agent})"));
+        }
+        if !epoch.is_empty() {
+            let last = self.last_writes.entry(epoch).or_default();
+            *last = revision.max(*last);
         }
     }
 
@@ -309,13 +320,26 @@ impl Observer {
         self.containers.get(node as usize).is_some_and(|containers| !containers.is_empty())
     }
 
-    /// Ends the trial and returns its data. Later events are ignored.
+    /// Returns the observations so far. The log goes on.
+    pub(crate) fn take_judged(&mut self) -> Judged {
+        Judged {
+            archives: std::mem::take(&mut self.archives),
+            marks: std::mem::take(&mut self.marks),
+            writers: self.writers.take().unwrap_or_default(),
+            last_writes: std::mem::take(&mut self.last_writes),
+        }
+    }
+
+    /// Logs the result of an inspection.
+    pub(crate) fn inspected(&mut self, at_ns: Ns, inspection: &record::Inspection) {
+        self.log.line(at_ns, |line| _ = line.debug(inspection));
+    }
+
+    /// Ends the trial and returns its log. Later events are ignored.
     pub fn close(&mut self) -> Observed {
         self.closed = true;
         let (log_hash, checkpoints, log) = std::mem::take(&mut self.log).finish();
-        let archives = std::mem::take(&mut self.archives);
-        let writers = self.writers.take().unwrap_or_default();
-        Observed { log_hash, checkpoints, log, archives, marks: std::mem::take(&mut self.marks), writers }
+        Observed { log_hash, checkpoints, log }
     }
 }
 

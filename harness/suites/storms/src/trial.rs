@@ -63,7 +63,7 @@ pub fn empty_record(trial: &Trial) -> Record {
     Record {
         executor_seed: trial.executor_seed,
         schedule: trial.schedule.clone(),
-        healed_ns: trial.config.faults_ns,
+        healed_ns: trial.schedule.healed_ns(trial.config.faults_ns),
         ..Record::new(trial.config.clone(), trial.seed)
     }
 }

@@ -152,6 +152,12 @@ pub const JOBS: &[Job] = &[
         ..PLAIN
     },
     Job {
+        name: "verdicts",
+        about: "Checks that no trial passes with a harmful fault on all hosts of a role",
+        steps: &["cargo test -p seatrial --test integration -- --ignored lasting::every_"],
+        ..PLAIN
+    },
+    Job {
         name: "upgrade",
         about: "Upgrades a cluster under load from the last release, or from the program in SEAWORTHY_OLD",
         prepare: &[r#"if [ -z "${SEAWORTHY_OLD:-}" ]; then

@@ -6,6 +6,7 @@ pub(crate) mod competing_appliers;
 pub(crate) mod competing_scalers;
 pub(crate) mod conditional_writes;
 pub(crate) mod custom_kinds;
+pub(crate) mod deposed_leaders;
 pub(crate) mod paged_lists;
 pub(crate) mod quotas;
 pub(crate) mod tokens;

@@ -80,16 +80,21 @@ async fn one(setting: Setting, host: u32, number: u32, api: Client) {
 }
 
 /// Sends a request to `address`. Returns the UID of the pod that responds.
-pub(crate) async fn call(address: &str, limit: Duration) -> Result<String, String> {
-    let answer = rt::time::timeout(limit, send_request(address)).await;
+pub async fn call(address: &str, limit: Duration) -> Result<String, String> {
+    get(address, address, "/", limit).await
+}
+
+/// Like [`call`], with another host name and path.
+pub async fn get(address: &str, host: &str, path: &str, limit: Duration) -> Result<String, String> {
+    let answer = rt::time::timeout(limit, send_request(address, host, path)).await;
     answer.unwrap_or_else(|_| Err("no response in time".to_owned()))
 }
 
-async fn send_request(address: &str) -> Result<String, String> {
+async fn send_request(address: &str, host: &str, path: &str) -> Result<String, String> {
     let failed = |error: &dyn std::fmt::Display| error.to_string();
     let stream = TcpStream::connect(address).await.map_err(|error| failed(&error))?;
     let (mut sender, _connection) = rt::http::handshake("call", stream).await.map_err(|error| failed(&error))?;
-    let request = hyper::Request::get("/").header("host", address).body(Empty::<Bytes>::new());
+    let request = hyper::Request::get(path).header("host", host).body(Empty::<Bytes>::new());
     let response =
         sender.send_request(request.map_err(|error| failed(&error))?).await.map_err(|error| failed(&error))?;
     let status = response.status();

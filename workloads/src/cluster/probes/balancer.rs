@@ -4,7 +4,7 @@
 //! server that reports itself as not ready has to end its own watches.
 
 use super::is_calm;
-use crate::cluster::{REQUEST_TIMEOUT, Setting};
+use crate::cluster::{Probing, REQUEST_TIMEOUT};
 use client::{Client, ClientConfig, JSON, Method};
 use futures::future::{Either, join_all, select};
 use rt::Live;
@@ -39,8 +39,8 @@ impl Balancer {
     }
 
     /// Checks the servers forever.
-    pub(super) async fn check(&self, setting: &Setting) {
-        join_all(self.0.iter().map(|server| server.check(setting))).await;
+    pub(super) async fn check(&self, probing: &Probing) {
+        join_all(self.0.iter().map(|server| server.check(probing))).await;
     }
 
     /// Returns the first ready server from the `preferred` one on. Taking turns instead would hide a faulty server
@@ -56,12 +56,12 @@ impl Server {
         self.is_ready.get() == Some(true)
     }
 
-    async fn check(&self, setting: &Setting) {
+    async fn check(&self, probing: &Probing) {
         let api = self.api.with_limits(CHECK_TIMEOUT, 1);
         loop {
             let response = api.request(Method::GET, "/readyz", JSON, <_>::default()).await;
             self.is_ready.set(response.ok().map(|it| it.code == 200));
-            rt::time::sleep(if is_calm(setting) { CALM_CHECK_INTERVAL } else { CHECK_INTERVAL }).await;
+            rt::time::sleep(if is_calm(probing) { CALM_CHECK_INTERVAL } else { CHECK_INTERVAL }).await;
         }
     }
 

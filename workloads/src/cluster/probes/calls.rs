@@ -1,7 +1,7 @@
 //! The probe that calls a Service by its name.
 
 use super::Attempts;
-use crate::cluster::Setting;
+use crate::cluster::Probing;
 use crate::cluster::network::service_calls::call;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -14,12 +14,12 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout of a call: enough for TCP to repeat a lost packet of the handshake.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) async fn call_service(setting: Setting) {
-    let address = &format!("{PROBE_SERVICE}.{PROBE_NAMESPACE}.svc.{}:80", setting.domain);
-    let mut attempts = Attempts::new(&setting, Probe::Call, 0);
+pub(super) async fn call_service(probing: Probing) {
+    let address = &format!("{PROBE_SERVICE}.{PROBE_NAMESPACE}.svc.{}:80", probing.domain);
+    let mut attempts = Attempts::new(&probing, Probe::Call, 0);
     let mut calls = FuturesUnordered::new();
     while !attempts.is_finished() {
-        let from_ns = setting.recorder.now_ns();
+        let from_ns = probing.recorder.now_ns();
         calls.push(async move { (from_ns, call(address, TIMEOUT).await) });
         let pause = attempts.pause(INTERVAL);
         let next = sleep(pause);

@@ -2,7 +2,7 @@
 
 use super::balancer::{Balancer, Server};
 use super::{Attempts, RETRY_DELAY};
-use crate::cluster::Setting;
+use crate::cluster::Probing;
 use api::core::v1::{ConfigMap, Namespace};
 use api::{ObjectExt, ObjectMeta};
 use client::{Client, Error, WatchEvent, WatchOptions};
@@ -31,15 +31,15 @@ struct Watched {
 }
 
 /// Runs one client.
-pub(super) async fn write_and_watch(setting: &Setting, balancer: &Balancer, client: u32) {
+pub(super) async fn write_and_watch(probing: &Probing, balancer: &Balancer, client: u32) {
     let name = format!("written-{client}");
     let watched = Live::default();
-    let mut writes = Attempts::new(setting, Probe::Write, client);
-    let mut watches = Attempts::new(setting, Probe::Watch, client);
+    let mut writes = Attempts::new(probing, Probe::Write, client);
+    let mut watches = Attempts::new(probing, Probe::Watch, client);
     let writing = async {
-        sleep(INTERVAL * client / setting.config.members).await;
+        sleep(INTERVAL * client / probing.config.members).await;
         while !writes.is_finished() || !watches.is_finished() {
-            let from_ns = setting.recorder.now_ns();
+            let from_ns = probing.recorder.now_ns();
             let written = async {
                 let server = balancer.pick(client)?;
                 let revision = server.forward(write(&server.api, &name, from_ns)).await?;
@@ -48,7 +48,7 @@ pub(super) async fn write_and_watch(setting: &Setting, balancer: &Balancer, clie
             let written: Result<(&String, i64), String> = written.await;
             writes.record(from_ns, written.clone().map(|(address, _)| address.clone()));
             if let Ok((_, revision)) = written {
-                let from_ns = setting.recorder.now_ns();
+                let from_ns = probing.recorder.now_ns();
                 watches.record(from_ns, delivery(&watched, revision).await);
             }
             sleep(writes.pause(INTERVAL).min(watches.pause(INTERVAL))).await;

@@ -7,3 +7,4 @@ pub(crate) mod evictions;
 pub(crate) mod patience;
 pub(crate) mod stateful_sets;
 pub(crate) mod steady_deployment;
+pub(crate) mod stranded;

@@ -131,7 +131,11 @@ async fn run(linux: &Linux, name: &str, arguments: &[&str]) -> io::Result<Output
     let arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
     let program = Program { name: name.to_owned(), arguments, ..Program::default() };
     // A missing program must not look like a missing disk.
-    linux.processes.run(&program, &[], COMMAND_TIMEOUT).await.map_err(io::Error::other)
+    linux
+        .processes
+        .run(&program, &[], rt::knobs::timer("disk command timeout", COMMAND_TIMEOUT))
+        .await
+        .map_err(io::Error::other)
 }
 
 async fn run_checked(linux: &Linux, name: &str, arguments: &[&str]) -> io::Result<Vec<u8>> {

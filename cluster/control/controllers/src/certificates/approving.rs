@@ -59,7 +59,10 @@ pub(super) fn plan(request: &CertificateSigningRequest, may: &dyn Fn(&str) -> bo
         plan.wait("the sender may not have certificates of nodes approved automatically");
         // Exponential backoff: the delay equals the age of the request.
         let age = now.wall.as_second() - request.created().as_second();
-        plan.requeue(Duration::from_secs(u64::try_from(age).unwrap_or(0)).clamp(RETRY.0, RETRY.1));
+        plan.requeue(
+            Duration::from_secs(u64::try_from(age).unwrap_or(0))
+                .clamp(RETRY.0, rt::knobs::timer("approval backoff", RETRY.1)),
+        );
         return plan;
     };
     Plan::write(Write::decide(&with_condition(request, APPROVED, "AutoApproved", message.to_owned())))

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 /// Minimum and maximum time between two replacements on a node, as upstream.
 const MIN_DELAY: Duration = Duration::from_secs(1);
-const MAX_DELAY: Duration = Duration::from_secs(15 * 60);
+fn max_delay() -> Duration {
+    rt::knobs::timer("daemon pod backoff", Duration::from_secs(15 * 60))
+}
 
 /// The recent failures of one generation of a set, by node.
 #[derive(Default)]
@@ -23,7 +25,7 @@ struct Replaced {
 impl Backoff {
     /// Forgets old failures, and all failures of another generation.
     pub(super) fn expire(&mut self, generation: i64, now: Duration) {
-        self.nodes.retain(|_, last| generation == self.generation && now < last.at + 2 * MAX_DELAY);
+        self.nodes.retain(|_, last| generation == self.generation && now < last.at + 2 * max_delay());
         self.generation = generation;
     }
 
@@ -33,7 +35,7 @@ impl Backoff {
             None => MIN_DELAY,
             Some(last) if last.pod_uid == pod_uid => return Duration::ZERO,
             Some(last) if now < last.at + last.pause => return last.at + last.pause - now,
-            Some(last) => (2 * last.pause).min(MAX_DELAY),
+            Some(last) => (2 * last.pause).min(max_delay()),
         };
         self.nodes.insert(node.to_owned(), Replaced { pod_uid: pod_uid.to_owned(), at: now, pause });
         Duration::ZERO

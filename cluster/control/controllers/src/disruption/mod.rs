@@ -30,7 +30,9 @@ use std::time::Duration;
 
 /// Time for which an evicted pod counts as disrupted although its deletion is not seen. Upstream's `DeletionTimeout`;
 /// longer than any API server takes from the decrement to the deletion.
-const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
+fn deletion_timeout() -> Duration {
+    rt::knobs::timer("eviction timeout", Duration::from_secs(120))
+}
 
 /// Type of the condition that says whether pods may be evicted.
 const DISRUPTION_ALLOWED: &str = "DisruptionAllowed";
@@ -186,7 +188,7 @@ fn disrupted(
     now: Timestamp,
     plan: &mut Plan,
 ) -> BTreeMap<String, Time> {
-    let timeout = SignedDuration::try_from(DELETION_TIMEOUT).unwrap_or(SignedDuration::MAX);
+    let timeout = SignedDuration::try_from(deletion_timeout()).unwrap_or(SignedDuration::MAX);
     let mut kept = BTreeMap::new();
     let old = budget.status.as_ref().and_then(|status| status.disrupted_pods.as_ref());
     for (name, since) in old.into_iter().flatten() {
@@ -213,7 +215,7 @@ fn disrupted(
             }
             // The clock that wrote the time may have been ahead, so never wait longer than the timeout.
             Some(_) => {
-                plan.requeue(Duration::try_from(left).unwrap_or(Duration::ZERO).min(DELETION_TIMEOUT));
+                plan.requeue(Duration::try_from(left).unwrap_or(Duration::ZERO).min(deletion_timeout()));
                 kept.insert(name.clone(), since.clone());
             }
         }

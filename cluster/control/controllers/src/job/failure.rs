@@ -102,7 +102,9 @@ pub(super) fn delay_of_job(view: &View<'_>) -> Duration {
 
 /// Returns the time until `last`, the last of `failures` consecutive failed pods, may be replaced.
 pub(super) fn delay(last: &Pod, failures: u32, now: Timestamp) -> Duration {
-    let whole = INITIAL_DELAY.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(MAX_DELAY);
+    let whole = INITIAL_DELAY
+        .saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1)))
+        .min(rt::knobs::timer("Job backoff", MAX_DELAY));
     whole.saturating_sub(now.duration_since(ended_at(last, now)).unsigned_abs())
 }
 

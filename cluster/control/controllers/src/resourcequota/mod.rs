@@ -143,7 +143,7 @@ fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
         return lag::wait_for(behind.into_iter().cloned(), version);
     }
     let mut plan = plan(quota, &count(caches, quota, &kinds, now.wall));
-    plan.requeue(RECOUNT_INTERVAL);
+    plan.requeue(rt::knobs::timer("quota recount", RECOUNT_INTERVAL));
     if limited(quota).any(|name| name.starts_with("count/") && !kinds.iter().any(|kind| quota::tracks(kind, name))) {
         plan.requeue(lag::POLL);
     }

@@ -138,7 +138,7 @@ impl Proxy {
         let outgoing = Outgoing::new(head, &host, origin, found.rewritten.as_deref(), &upload, &self.request_id())
             .and_then(|it| if backend.http2 { it.into_http2(backend.secured) } else { Ok(it) })
             .map_err(|_| Refusal::new(StatusCode::BAD_REQUEST, "the request's headers cannot be forwarded"))?;
-        let limit = settings.response_timeout.unwrap_or(RESPONSE_TIMEOUT);
+        let limit = settings.response_timeout.unwrap_or(rt::knobs::timer("Ingress response timeout", RESPONSE_TIMEOUT));
         let (mut response, lease, connection) = self.send(backend, &outgoing, upload, limit).await?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             if head::upgrade(head).is_none() {

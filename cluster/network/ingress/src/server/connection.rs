@@ -15,7 +15,10 @@ use std::time::Duration;
 
 /// Timeout for a connection without a complete request, as in nginx. It also limits clients that send their headers
 /// slowly.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+fn idle_timeout() -> Duration {
+    rt::knobs::timer("idle Ingress connection", Duration::from_secs(75))
+}
+
 /// Maximum size of an HTTP/1.1 request header, and size of the buffers for bodies.
 const BUFFER_BYTES: usize = 64 << 10;
 /// Maximum size of an HTTP/2 request header.
@@ -31,7 +34,7 @@ pub(super) async fn serve(port: Arc<Port>, stream: TcpStream, client: SocketAddr
     let mut lingered = stop.lingered();
     let opened = tokio::select! {
         biased;
-        opened = timeout(IDLE_TIMEOUT, open(&port, stream, client)) => {
+        opened = timeout(idle_timeout(), open(&port, stream, client)) => {
             opened.unwrap_or(Err(io::ErrorKind::TimedOut.into()))
         }
         () = &mut lingered => return,
@@ -40,7 +43,7 @@ pub(super) async fn serve(port: Arc<Port>, stream: TcpStream, client: SocketAddr
         Ok(opened) => opened,
         Err(error) => return tracing::debug!(%client, %error, "the handshake with a client failed"),
     };
-    let mut connections = Connections { prior_knowledge, ..Connections::new(IDLE_TIMEOUT) };
+    let mut connections = Connections { prior_knowledge, ..Connections::new(idle_timeout()) };
     connections.http1.max_buf_size(BUFFER_BYTES).max_headers(MAX_HEADERS).preserve_header_case(true);
     connections
         .http2

@@ -17,10 +17,9 @@ use api::core::v1::{
     DaemonEndpoint, Node, NodeCondition, NodeDaemonEndpoints, NodeStatus, NodeSwapStatus, NodeSystemInfo,
 };
 use api::meta::v1::{MicroTime, OwnerReference};
-use api::node_lease;
 use api::object::seconds;
 use api::quantity::Quantity;
-use api::{Object, ObjectExt, ObjectMeta, QuantityText, Timestamp};
+use api::{Object, ObjectExt, ObjectMeta, QuantityText, Timestamp, node_lease};
 use client::{Client, Clock, Error, Subscription};
 use linux::machine::Facts;
 use mark::sometimes;
@@ -232,7 +231,8 @@ impl NodeStatusLoop {
                         backoff.reset();
                         // Kubernetes' jitter: the reports of nodes that started together drift apart.
                         let jitter = random.jitter(self.config.status_report / 10);
-                        report_at = now.monotonic + self.config.status_report + jitter;
+                        report_at =
+                            now.monotonic + rt::knobs::timer("node status report", self.config.status_report) + jitter;
                         earliest = now.monotonic + self.config.status_interval;
                     }
                     Err(_) => {
@@ -362,7 +362,7 @@ impl Leases {
                 }
                 Err(_) => backoff.next(&mut random),
             };
-            rt::time::sleep(wait).await;
+            self.client.failures().jobs().pause("renew the node's Lease", wait).await;
         }
     }
 

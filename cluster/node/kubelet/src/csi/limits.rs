@@ -25,7 +25,7 @@ pub(crate) async fn refresh_limits(drivers: Drivers, client: Client) {
     loop {
         let periods: BTreeMap<_, _> = following.caches().all::<CSIDriver>().filter_map(|it| period(it)).collect();
         asked.retain(|name, _| periods.contains_key(name));
-        let mut wait = MAX_WAIT;
+        let mut wait = rt::knobs::timer("volume limit refresh", MAX_WAIT);
         for (name, period) in periods {
             if asked.get(&name).is_none_or(|last| last.elapsed() >= period) {
                 refresh(&drivers, &name).await;

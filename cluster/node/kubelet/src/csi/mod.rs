@@ -157,7 +157,7 @@ impl Mounter {
         if request.needs_attachment {
             let (name, mut usable) = (request.place.id.unique_name(), self.usable.subscribe());
             let attached = async { drop(usable.wait_for(|usable| usable.contains(&name)).await) };
-            let waited = rt::time::timeout(ATTACH_TIMEOUT, attached).await;
+            let waited = rt::time::timeout(rt::knobs::timer("attach timeout", ATTACH_TIMEOUT), attached).await;
             waited.map_err(|_| "Volume not attached according to node status".to_owned())?;
         }
         let attachment = self.attachment(&request).await?;

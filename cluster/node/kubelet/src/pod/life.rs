@@ -277,7 +277,7 @@ impl<'a> DecisionBuilder<'a> {
         // A restart of all containers has no backoff in Kubernetes. A second keeps it from becoming a busy loop.
         let backoff_s = if record.is_reset() { record.backoff_s.min(1) } else { record.backoff_s };
         // A new image starts without backoff, as in Kubernetes.
-        if ran > BACKOFF_RESET || redefined { 0 } else { backoff_s }
+        if ran > rt::knob("backoff reset", BACKOFF_RESET, BACKOFF_RESET / 8) || redefined { 0 } else { backoff_s }
     }
 
     /// Returns the remaining backoff after this exit.

@@ -275,7 +275,7 @@ impl<'a> DecisionBuilder<'a> {
             self.wake_at(self.now() + left);
             return;
         }
-        self.start(named, (backoff * 2).clamp(INITIAL_BACKOFF_S, MAX_BACKOFF_S));
+        self.start(named, (backoff * 2).clamp(INITIAL_BACKOFF_S, rt::knob("container backoff", MAX_BACKOFF_S, 30)));
     }
 
     /// Pulls a container's image, or starts the container if that is done. The intent to start goes into the record.

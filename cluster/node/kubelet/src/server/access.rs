@@ -114,7 +114,12 @@ impl Access {
         }
         match self.reviews.user(token).await {
             Ok(user) => {
-                lock(&self.users).put(token.to_owned(), user.clone(), Instant::now(), AUTHENTICATED_TTL);
+                lock(&self.users).put(
+                    token.to_owned(),
+                    user.clone(),
+                    Instant::now(),
+                    rt::knobs::timer("cached authentication", AUTHENTICATED_TTL),
+                );
                 user
             }
             Err(error) => {
@@ -140,7 +145,12 @@ impl Access {
             ..ResourceAttributes::default()
         };
         let verdict = self.reviews.may(user, what).await?;
-        lock(&self.verdicts).put(key, verdict, Instant::now(), if verdict { ALLOWED_TTL } else { DENIED_TTL });
+        lock(&self.verdicts).put(
+            key,
+            verdict,
+            Instant::now(),
+            if verdict { rt::knobs::timer("cached authorization", ALLOWED_TTL) } else { DENIED_TTL },
+        );
         Ok(verdict)
     }
 }

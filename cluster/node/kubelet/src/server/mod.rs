@@ -200,7 +200,7 @@ impl Server {
         tokio::select! {
             biased;
             () = conversation => {}
-            () = activity.idle_for(IDLE_TIMEOUT) => mark::sometimes!("idle connection closed by the node agent"),
+            () = activity.idle_for(rt::knobs::timer("idle agent connection", IDLE_TIMEOUT)) => mark::sometimes!("idle connection closed by the node agent"),
         }
     }
 
@@ -280,6 +280,7 @@ impl Server {
                 }
                 self.metrics.write(&mut text);
                 text.gauge("seaworthy_agent_problems", "Actions that keep failing.", self.failures.lasting().len());
+                self.failures.jobs().write_metrics(&mut text);
                 self.runtime.metrics().write(&mut text);
                 telemetry::process::write(&mut text).await;
                 let others = match &self.config.metrics_file {

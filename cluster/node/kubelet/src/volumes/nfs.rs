@@ -50,7 +50,12 @@ impl Export {
             return Ok(());
         }
         let program = Program { name: "mount".to_owned(), arguments: self.arguments(target), ..Program::default() };
-        linux.processes.run(&program, &[], MOUNT_TIMEOUT).await?.success("mount failed").map(drop)
+        linux
+            .processes
+            .run(&program, &[], rt::knobs::timer("NFS mount timeout", MOUNT_TIMEOUT))
+            .await?
+            .success("mount failed")
+            .map(drop)
     }
 
     /// Returns the parent export, or `None` if the last component of the path is not `volume`.

@@ -157,6 +157,7 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// A running node agent. Dropping it stops it at once, like a kill.
 pub struct Agent {
+    jobs: telemetry::Jobs,
     tasks: Vec<AbortOnDrop<()>>,
     /// Empty while they are replaced.
     components: Arc<Mutex<Option<Components>>>,
@@ -191,6 +192,7 @@ impl Agent {
                 config.data_dir = rt::process::absolute(&config.data_dir).map_err(RuntimeError::Machine)?;
             }
             let base = Base::open(config).await?;
+            let jobs = base.servers.failures().jobs().clone();
             let rewound = base.servers.rewound();
             let components = Arc::new(Mutex::new(Some(base.start().await?)));
             let follow = base.servers.follow(client_config(&base.config.network_tls, known_servers::COMPONENT));
@@ -200,8 +202,13 @@ impl Agent {
                 rt::task::spawn("server-file", remember).abort_on_drop(),
                 rt::task::spawn("agent-rewind", base.replace(rewound, Arc::clone(&components))).abort_on_drop(),
             ];
-            Ok(Self { tasks, components })
+            Ok(Self { jobs, tasks, components })
         })
+    }
+
+    /// Adds the metrics of its periodic jobs to the response to a scrape.
+    pub fn write_metrics(&self, text: &mut telemetry::Text) {
+        self.jobs.write_metrics(text);
     }
 
     /// Stops the agent once its pending writes are on disk. The node's containers continue to run.

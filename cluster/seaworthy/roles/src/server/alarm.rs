@@ -16,7 +16,7 @@ use apiserver::Pace;
 use client::{Client, ClientConfig};
 use remedy::Remedy;
 use rt::Live;
-use rt::time::{Instant, sleep};
+use rt::time::Instant;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use store::server::{Health, MemberAddress};
@@ -70,7 +70,7 @@ impl Alarm {
         let mut peers = BTreeMap::new();
         let mut renewals = BTreeMap::new();
         loop {
-            let round = sleep(ROUND_INTERVAL);
+            let round = self.failures.jobs().pause("look for problems", ROUND_INTERVAL);
             let health =
                 if let StoreHandle::Embedded(local) = &self.store { local.health() } else { Health::default() };
             let unready = self.store.unready().or(self.stall.get());

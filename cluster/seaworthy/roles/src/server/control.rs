@@ -22,7 +22,7 @@ use scheduler::{Profiles, SchedulerConfig, SchedulerHandle};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use telemetry::{Kind, Registry, Text};
+use telemetry::{AtRest, Kind, Registry, Text};
 
 /// Namespace of the Leases by which controllers and schedulers elect their leaders.
 pub(super) const SYSTEM_NAMESPACE: &str = "kube-system";
@@ -281,6 +281,11 @@ impl Control {
         self.components.view()
     }
 
+    pub(crate) fn write_metrics(&self, text: &mut Text) {
+        self.api.core().write_metrics(text);
+        self.components.write_metrics(text);
+    }
+
     pub(crate) fn audit(&self) -> Option<Vec<Overlooked>> {
         let Components { controllers, scheduler, .. } = &self.components;
         [controllers.audit(), scheduler.audit()].into_iter().flatten().reduce(|all, more| [all, more].concat())
@@ -339,9 +344,11 @@ impl Components {
         let mut family = text.family("leader_election_master_status", Kind::Gauge, "1 if this server holds the Lease.");
         family.sample(&[("name", CONTROLLERS)], u8::from(driver.leading.is_some()));
         family.sample(&[("name", SCHEDULER)], u8::from(scheduling.leading.is_some()));
-        let mut family = text.family("workqueue_depth", Kind::Gauge, "Keys that are due; only the leader has any.");
-        driver.controllers.iter().for_each(|queue| family.sample(&[("name", queue.controller)], queue.ready));
-        family.sample(&[("name", "pods")], scheduling.summary.queue.active);
+        let mut family = text.held("workqueue_depth", "Keys that are due; only the leader has any.", AtRest::ZERO);
+        driver.controllers.iter().for_each(|queue| family.count(&[("name", queue.controller)], queue.ready as u64));
+        family.count(&[("name", "pods")], scheduling.summary.queue.active as u64);
+        let mut family = text.held("seaworthy_workqueue_running", "Keys that wait for their writes.", AtRest::ZERO);
+        driver.controllers.iter().for_each(|queue| family.count(&[("name", queue.controller)], queue.running as u64));
         scheduler::metrics::write_pending(text, scheduling.summary.queue);
         self.metrics.write(text);
     }

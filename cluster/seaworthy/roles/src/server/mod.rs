@@ -102,6 +102,12 @@ impl Server {
         self.control.as_ref().map(Control::components).unwrap_or_default()
     }
 
+    /// Adds the metrics of all its roles to the response to a scrape.
+    pub fn write_metrics(&self, text: &mut telemetry::Text) {
+        StoreHandle::Embedded(self.store.local()).write_metrics(text);
+        self.control.iter().for_each(|control| control.write_metrics(text));
+    }
+
     /// Returns the lasting failures, as `seaworthy status` prints them.
     pub fn failures(&self) -> Vec<String> {
         let lasting = self.control.iter().flat_map(|control| control.api.core().config.failures.lasting());

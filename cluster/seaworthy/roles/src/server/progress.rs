@@ -61,7 +61,7 @@ impl Monitor {
                 self.stall.set(None);
                 self.core.set_withdrawn(None);
             }
-            sleep(TICK).await;
+            self.core.jobs().pause("check progress", TICK).await;
         }
     }
 

@@ -128,7 +128,7 @@ pub async fn purge_on_request(store: StoreHandle) {
             Ok(()) => POLL_INTERVAL,
             Err(error) => {
                 tracing::warn!(%error, "cannot remove old versions of Secrets from the store's files; retrying");
-                (2 * pause).min(MAX_BACKOFF)
+                (2 * pause).min(rt::knobs::timer("re-encryption backoff", MAX_BACKOFF))
             }
         };
     }

@@ -9,6 +9,7 @@ use store::ClientError;
 use store::roster::Roster;
 use store::server::{Local, MembershipError};
 use store::state::Pinned;
+use telemetry::{AtRest, Text};
 
 /// A [`Store`] with the roster of its servers. Clones refer to the same store.
 #[derive(Clone)]
@@ -29,6 +30,19 @@ impl Deref for StoreHandle {
 }
 
 impl StoreHandle {
+    /// Adds the gauges of what an embedded member holds to the response to a scrape.
+    pub fn write_metrics(&self, text: &mut Text) {
+        let Self::Embedded(local) = self else { return };
+        let is_full = local.health().members.get(&self.member()).is_some_and(|own| own.disk_full);
+        text.held("seaworthy_store_disk_full", "1 if the disk is full.", AtRest::ZERO).count(&[], is_full.into());
+        let backlog = local.backlog();
+        let help = "Applied entries of the log that no snapshot covers.";
+        text.held("seaworthy_store_entries_since_snapshot", help, AtRest::AtMost(backlog.max_entries))
+            .count(&[], backlog.entries);
+        text.held("etcd_server_proposals_pending", "Proposals that wait for their result.", AtRest::ZERO)
+            .count(&[], backlog.proposals);
+    }
+
     /// Returns the store as a shared trait object, for an API server.
     pub fn shared(&self) -> Arc<dyn Store> {
         match self.clone() {

@@ -14,6 +14,7 @@ pub(crate) async fn write(out: &mut Text, store: &StoreHandle, report: Report) {
     server(out, &status);
     upkeep(out, &status.report);
     usage(out, &Usage::of(store.latest()).await);
+    store.write_metrics(out);
     match store {
         StoreHandle::Embedded(local) => {
             let health = local.health();
@@ -52,10 +53,8 @@ fn server(out: &mut Text, status: &ServerStatus) {
 }
 
 fn space_and_alarms(out: &mut Text, status: &ServerStatus, health: &Health) {
-    let is_full = health.members.get(&status.id).is_some_and(|own| own.disk_full);
     out.gauge("etcd_server_quota_backend_bytes", "The store's quota.", status.quota_bytes);
     out.gauge("etcd_mvcc_db_total_size_in_bytes", "Bytes that count towards the quota.", status.bytes);
-    out.gauge("seaworthy_store_disk_full", "1 if the disk is full.", u8::from(is_full));
     out.gauge("seaworthy_store_diverged_members", "Members with another state hash.", status.diverged.len());
     let name = "etcd_server_leader_changes_seen_total";
     out.counter(name, "Times that this process has found a new leader.", health.leader_changes);

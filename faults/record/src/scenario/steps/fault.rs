@@ -6,7 +6,7 @@ use crate::Config;
 use crate::scenario::action::{self, HostClass};
 use crate::scenario::strike::inline;
 use crate::scenario::{Places, SECOND_NS, check_kind_applies};
-use faults::{Actor, FOREVER_NS, Fault, FaultAction, Kind, Ns, SHUTDOWN_NS, Target, Trigger};
+use faults::{Actor, Cut, FOREVER_NS, Fault, FaultAction, Kind, Ns, SHUTDOWN_NS, Target, Trigger};
 use toml::{Table, Value};
 
 const KEYS: [&str; 7] = ["at", "fault", "target", "for", "mode", "component", "when"];
@@ -25,7 +25,7 @@ const ACTORS: [(&str, Actor); 4] = [
 
 /// Returns the faults of a scenario's step: two if it hits both servers and nodes. Their ids are `id` and the next.
 pub(super) fn of_scenario(step: &Step, id: u32, config: &Config, places: &Places) -> Result<Vec<Fault>, Problem> {
-    let candidates = candidates(step, &[], &|word| places.target(word))?;
+    let candidates = candidates(step, &["repeat"], &|word| places.target(word))?;
     let names_zone = step.get("target").is_some_and(|it| it.to_string().contains(targets::ZONE));
     let mut results = candidates.into_iter().map(|fault| {
         check_kind_applies(fault.kind, config).map_err(Problem::at("fault"))?;
@@ -52,7 +52,8 @@ fn candidates(
     other_keys: &[&str],
     target_of: &dyn Fn(&str) -> Result<Target, String>,
 ) -> Result<Vec<Fault>, Problem> {
-    let names = Kind::TABLE.iter().map(|kind| (kind.name(), vec![*kind])).chain([(PARTITION, PARTITIONS.into())]);
+    let partitions = if step.get("from").is_some() { vec![Kind::PartitionBetween] } else { PARTITIONS.into() };
+    let names = Kind::TABLE.iter().map(|kind| (kind.name(), vec![*kind])).chain([(PARTITION, partitions)]);
     let kinds = step.require("fault", |value| choice(value, names.collect()))?;
     let mut all: Vec<_> = kinds.iter().flat_map(|kind| modes(*kind).into_iter().map(move |it| (*kind, it))).collect();
     let mode = step.read("mode", |value| choice(value, all.iter().map(|(_, (mode, _))| (*mode, *mode)).collect()))?;
@@ -66,7 +67,14 @@ fn candidates(
     }
     let when = trigger(step)?;
     let fault = |(kind, (_, mut what)): (Kind, (&str, FaultAction))| {
-        let own: Vec<&str> = parameters(&mut what).iter().map(|(key, _)| *key).collect();
+        let mut own: Vec<&str> = parameters(&mut what).iter().map(|(key, _)| *key).collect();
+        if let FaultAction::Partition { cut: Cut::Between(others), .. } = &mut what {
+            own.push("from");
+            *others = step.require("from", |value| {
+                let named = Some(read_target(value, target_of)?).filter(action::is_named);
+                named.ok_or_else(|| format!("it takes hosts and zones by name; make {value} the `target` instead"))
+            })?;
+        }
         step.check_keys(&[&KEYS[..], other_keys, &own].concat())?;
         for (key, parameter) in parameters(&mut what) {
             step.read(key, |value| parameter.set(value))?;
@@ -75,7 +83,7 @@ fn candidates(
             Some(target) => *target = step.require("target", |value| read_target(value, target_of))?,
             None => drop(step.read("target", |_| Err::<(), _>(format!("{} has no target; remove it", kind.name())))?),
         }
-        let default_ns = if action::happens_once(&what) { 0 } else { FOREVER_NS };
+        let default_ns = if what.happens_once() { 0 } else { FOREVER_NS };
         let for_ns = step.read("for", time::duration)?.unwrap_or(default_ns);
         Ok(Fault { id: 0, kind, when: when.clone(), for_ns, what })
     };
@@ -175,6 +183,9 @@ pub(super) fn write(fault: &Fault) -> Vec<(&'static str, Value)> {
     let (Trigger::At(from) | Trigger::Marked { from, .. } | Trigger::Effect { from, .. }) = fault.when;
     let mut step = vec![("at", time::text(from).into()), ("fault", fault.kind.name().into())];
     step.extend(what.target_mut().map(|target| ("target", targets::words(target))));
+    if let FaultAction::Partition { cut: Cut::Between(others), .. } = &what {
+        step.push(("from", targets::words(others)));
+    }
     let values: Vec<_> = parameters(&mut what).iter().map(|(key, parameter)| (*key, parameter.get())).collect();
     let modes = modes(fault.kind);
     let is_mode = |mut action: FaultAction| {
@@ -188,7 +199,7 @@ pub(super) fn write(fault: &Fault) -> Vec<(&'static str, Value)> {
     step.extend(component(&what).filter(|_| has_choice).map(|name| ("component", name.into())));
     step.extend(values);
     step.extend(written_event(&fault.when).map(|when| ("when", when.into())));
-    let default_ns = if action::happens_once(&what) { 0 } else { FOREVER_NS };
+    let default_ns = if what.happens_once() { 0 } else { FOREVER_NS };
     step.extend((fault.for_ns != default_ns).then(|| ("for", time::text(fault.for_ns).into())));
     step
 }
@@ -216,7 +227,7 @@ pub fn example_step(kind: Kind) -> String {
     *from = 20 * SECOND_NS;
     fault.for_ns = match &fault.what {
         _ if kind.outlasts() => FOREVER_NS,
-        what if action::happens_once(what) => 0,
+        what if what.happens_once() => 0,
         _ => 10 * SECOND_NS,
     };
     let mut text = "[[steps]]\n".to_owned();

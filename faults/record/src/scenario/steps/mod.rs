@@ -20,6 +20,12 @@ use toml::{Spanned, Table, Value};
 const FIRST_ID: u32 = 2_000_000;
 /// A step has a fault for its servers, and one for its nodes.
 const IDS_PER_STEP: u32 = 2;
+/// Most steps of a file, counting each repetition. Checkers compare faults in pairs.
+const MAX_STEPS: u32 = 10_000;
+
+/// The ids of one repetition of all steps. The upper half is for steps that are added to a shrunk trial.
+const IDS_PER_ROUND: u32 = 100_000;
+
 /// Time for which a fault may wait for its event, unless the file sets the length of the trial.
 const WAIT_NS: Ns = 30 * SECOND_NS;
 /// Maximum number of choices that an error lists.
@@ -46,6 +52,8 @@ pub struct ChangeStep {
     /// Offset of the step in the file, in bytes.
     pub at: usize,
     pub namespace: Option<String>,
+    /// The delay of each time that it happens, from the first.
+    pub rounds_ns: Vec<Ns>,
     pub replicas: Option<u32>,
     pub patch: Option<Value>,
     /// True if the new pods never serve.
@@ -103,6 +111,25 @@ impl Step {
         Err(Problem::at(key)(text))
     }
 
+    /// Returns the delay of each time that the step happens, from the first.
+    fn rounds_ns(&self) -> Result<Vec<Ns>, Problem> {
+        let for_ns = self.read("for", time::duration)?.unwrap_or(0);
+        let rounds = self.read("repeat", |value| {
+            let repeat = Step(value.as_table().ok_or("write it as { every = \"30s\", times = 10 }")?.clone());
+            repeat.check_keys(&["every", "times"]).map_err(|it| it.text)?;
+            let every_ns = repeat.require("every", time::duration).map_err(|it| it.text)?;
+            let times = repeat.require("times", count).map_err(|it| it.text)?;
+            if !(1..=MAX_STEPS).contains(&times) {
+                return Err(format!("`times` is {times}; allowed: 1 to {MAX_STEPS}"));
+            }
+            if every_ns <= for_ns {
+                return Err(format!("each time must end before the next; raise `every` above {}", time::text(for_ns)));
+            }
+            Ok((0..times).map(|round| every_ns.saturating_mul(round.into())).collect())
+        })?;
+        Ok(rounds.unwrap_or_else(|| vec![0]))
+    }
+
     fn change(&self, number: u32, verb: &str) -> Result<TimedChange, Problem> {
         let (at_ns, range_ns) = self.require("at", time::range)?;
         Ok(TimedChange { step: number, at_ns, range_ns, verb: verb.to_owned(), object: self.require(verb, text)? })
@@ -126,9 +153,10 @@ impl WrittenStep {
             step.verb()?;
             let (from_ns, range_ns) = step.require("at", time::range)?;
             let for_ns = step.read("for", time::duration)?.unwrap_or(0);
-            let end_ns = (from_ns + range_ns).saturating_add(for_ns);
+            let last_round_ns = step.rounds_ns()?.pop().unwrap_or(0);
+            let end_ns = (from_ns + range_ns).saturating_add(for_ns).saturating_add(last_round_ns);
             if end_ns > Ns::from(*SECONDS.end()) * SECOND_NS {
-                return Err(Problem::at("at")(format!("a step must end within {} s", SECONDS.end())));
+                return Err(Problem::at("at")(format!("a step must end within {} days", SECONDS.end() / 86_400)));
             }
             Ok(end_ns)
         })
@@ -144,17 +172,31 @@ impl WrittenStep {
     }
 }
 
+/// Refuses more steps than a trial can handle.
+pub(super) fn check_count(steps: &[WrittenStep]) -> Result<(), InvalidSetting> {
+    let mut total = 0;
+    for written in steps {
+        total += written.with(Step::rounds_ns)?.len();
+        if total > MAX_STEPS as usize {
+            let text = format!("a scenario has at most {MAX_STEPS} steps, counting repetitions; split it");
+            return Err(InvalidSetting { at: written.at(), text });
+        }
+    }
+    Ok(())
+}
+
 /// Returns the steps that change the application.
 pub(super) fn changes(steps: &[WrittenStep]) -> Result<Vec<ChangeStep>, InvalidSetting> {
     let read = |(number, written): (u32, &WrittenStep)| {
         written.with(|step| {
             let Some((verb, keys)) = step.verb()? else { return Ok(None) };
-            step.check_keys(&[&["at", verb], keys].concat())?;
+            step.check_keys(&[&["at", verb], keys, &["repeat"]].concat())?;
             let flag = |value: &Value| value.as_bool().ok_or(format!("{value} is neither true nor false"));
             Ok(Some(ChangeStep {
                 change: step.change(number, verb)?,
                 at: written.at(),
                 namespace: step.read("namespace", text)?,
+                rounds_ns: step.rounds_ns()?,
                 replicas: step.read("replicas", count)?,
                 patch: step.get("with").cloned(),
                 is_broken: step.read("broken", flag)?.unwrap_or(false),
@@ -178,7 +220,17 @@ pub(super) fn faults(steps: &[WrittenStep], config: &Config, places: &Places) ->
     for (number, written) in (1..).zip(steps) {
         written.with(|step| {
             if step.verb()?.is_none() {
-                all.faults.extend(fault::of_scenario(step, FIRST_ID + IDS_PER_STEP * number, config, places)?);
+                let first = fault::of_scenario(step, FIRST_ID + IDS_PER_STEP * number, config, places)?;
+                if step.get("repeat").is_some() && first.iter().any(Fault::outlasts) {
+                    return Err(Problem::at("repeat")("a fault that never ends cannot repeat; add `for`".to_owned()));
+                }
+                for (round, delay_ns) in (0..).zip(step.rounds_ns()?) {
+                    for mut fault in first.clone() {
+                        fault.id += round * IDS_PER_ROUND;
+                        fault.postpone(delay_ns);
+                        all.faults.push(fault);
+                    }
+                }
                 let (_, range_ns) = step.require("at", time::range)?;
                 all.ranges.extend((range_ns > 0).then_some((number, range_ns)));
             }
@@ -190,14 +242,14 @@ pub(super) fn faults(steps: &[WrittenStep], config: &Config, places: &Places) ->
 
 /// Returns the number of the step that a fault is from, if it is from one.
 pub fn step_of(fault: &Fault) -> Option<u32> {
-    Some(fault.id.checked_sub(FIRST_ID)? / IDS_PER_STEP)
+    Some(fault.id.checked_sub(FIRST_ID)? % IDS_PER_ROUND / IDS_PER_STEP)
 }
 
 /// Returns the faults and changes of a shrunk trial.
 pub(crate) fn read_case(steps: &[WrittenStep]) -> Result<(Vec<Fault>, Vec<TimedChange>), InvalidSetting> {
     let (mut faults, mut changes) = (Vec::new(), Vec::new());
     // Steps that were added by hand get ids that no other has.
-    for (id, written) in (2 * FIRST_ID..).zip(steps) {
+    for (id, written) in (FIRST_ID + IDS_PER_ROUND / 2..).zip(steps) {
         written.with(|step| {
             step.require("at", time::duration)?;
             match step.verb()? {

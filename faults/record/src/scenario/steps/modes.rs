@@ -46,6 +46,7 @@ pub(super) fn modes(kind: Kind) -> Vec<(&'static str, FaultAction)> {
         ("thread", partition(Cut::Thread)),
         ("ring", partition(Cut::Ring)),
         ("control-plane", partition(Cut::ControlPlane)),
+        ("between", partition(Cut::Between(any()))),
         ("loss", Loss { target: any(), permille: 300 }),
         ("delay", Delay { target: any(), delay_ns: 500 * MS, jitter_ns: 0 }),
         ("rate", Rate { target: any(), bytes_per_second: 128 << 10 }),

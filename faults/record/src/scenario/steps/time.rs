@@ -2,18 +2,21 @@
 
 use crate::scenario::SECOND_NS;
 use faults::Ns;
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Span, SpanRelativeTo};
 use toml::Value;
 
 /// Parses a duration that may be negative.
 pub(super) fn offset(value: &Value) -> Result<i64, String> {
-    let parsed = value.as_str().and_then(|text| text.trim().parse::<SignedDuration>().ok());
-    parsed.and_then(|it| it.as_nanos().try_into().ok()).ok_or_else(|| {
+    let with_days = |text: &str| text.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok();
+    let parsed =
+        value.as_str().map(str::trim).and_then(|it| it.parse::<SignedDuration>().ok().or_else(|| with_days(it)));
+    let parsed = parsed.ok_or_else(|| {
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let number: String = text.chars().take_while(|it| it.is_ascii_digit() || *it == '.').collect();
         let example = if number.is_empty() { "30" } else { &number };
-        format!("{value} is not a duration; write it with a unit (ms, s, m or h), as in \"{example}s\"")
-    })
+        format!("{value} is not a duration; write it with a unit (ms, s, m, h or d), as in \"{example}s\"")
+    })?;
+    parsed.as_nanos().try_into().map_err(|_| format!("{value} is too long; write less than 290 years"))
 }
 
 pub(super) fn duration(value: &Value) -> Result<Ns, String> {

@@ -6,7 +6,8 @@
 use crate::cluster::facts::{SECOND_NS, pod_node, pod_phase};
 use crate::cluster::{Commit, Object, World};
 use crate::findings::Findings;
-use faults::{Cut, FaultAction, Kind, Ns};
+use faults::Ns;
+use record::Assumption::{Caches, PeerLinks, Reachability};
 use record::{
     ApiChange, ApiEvent, ApiRead, ApiWatch, Exchanged, Freshness, Guarantee, ObjectFilter, PROGRESS_NS, Selection,
     Strike, Verdict,
@@ -94,12 +95,9 @@ fn judge_bookmark(world: &World<'_>, selection: &Selection, bookmark: &record::B
 
 /// Returns whether a fault may delay a watch at this time without its server noticing.
 fn may_delay(world: &World<'_>, strike: &Strike, at_ns: Ns) -> bool {
-    let mut faults = world.record.schedule.faults.iter().filter(|fault| fault.id == strike.fault);
-    let is_noticed = at_ns < strike.until_ns
-        && faults.any(|fault| matches!(fault.what, FaultAction::Partition { cut: Cut::Peers, .. }));
-    let is_of_caches =
-        matches!(strike.kind, Kind::Informer | Kind::CacheSkew | Kind::PodsLag | Kind::KindLag | Kind::WorkloadLag);
-    strike.nodes.is_empty() && !is_noticed && !is_of_caches
+    let breaks = |assumption| world.record.breaks(strike, &[assumption]);
+    let is_noticed = at_ns < strike.until_ns && breaks(PeerLinks) && !breaks(Reachability);
+    strike.nodes.is_empty() && !is_noticed && !breaks(Caches)
 }
 
 /// Returns the events that a watch must have after a revision.
@@ -135,6 +133,7 @@ mod tests {
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use crate::history_builder::seconds;
     use ApiChange::{Added, Bookmark, Deleted, Modified};
+    use faults::Kind;
     use record::ListPage;
     use serde_json::json;
 

@@ -6,14 +6,16 @@ use super::of_kind;
 use crate::cluster::facts::{NODES, SECOND_NS, controller_uid, is_active, node_name, pod_node};
 use crate::cluster::{Pod, World};
 use crate::findings::Findings;
-use faults::Kind;
+use record::Assumption::{Cloud, Versions};
 use record::bounds::NOTICE_NS;
 use record::{CLOUD_NS, CONVERGE_NS, CloudHistory, CloudKind, LostConnections};
 use std::collections::BTreeSet;
 
 /// C97: while a machine is outdated, some machine is launched, drained or terminated within the bound.
 pub(crate) fn upgrades_end(world: &World<'_>, cloud: &CloudHistory, findings: &mut Findings) {
-    findings.tested(world.record.strikes.iter().filter(|strike| strike.kind == Kind::CloudUpgrade).count() as u64);
+    let record = world.record;
+    let upgrades = record.strikes.iter().filter(|it| record.breaks(it, &[Cloud]) && record.breaks(it, &[Versions]));
+    findings.tested(upgrades.count() as u64);
     let Some(first) = cloud.outdated.first().map(|node| node_name(*node)) else { return };
     let drains = world.timeline.below(NODES).filter_map(|(_, history)| {
         Some(history.iter().find(|commit| commit.nodes().1.is_some_and(is_draining))?.at_ns)

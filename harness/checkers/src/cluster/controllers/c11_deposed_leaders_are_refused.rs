@@ -13,19 +13,37 @@ const LEASES: &str = "/registry/coordination.k8s.io/leases/kube-system/";
 /// - the Lease's `leaseTransitions` never decreases, and an epoch has only one holder;
 /// - no two members are elected in the same epoch;
 /// - the fence, the highest epoch that has written, is a number that only increases;
-/// - a leader's caches are not older than its epoch, so they hold all writes of earlier leaders.
+/// - a leader's caches are not older than its epoch, so they hold all writes of earlier leaders;
+/// - no write of an epoch commits after a later epoch has taken the Lease.
 ///
-/// A write carries its epoch to the API server, which compares it with the fence in the write's own transaction. The
-/// store keeps no trace of an epoch that equals the fence, so only changes of the fence can be checked here. This check
-/// therefore detects an accepted write of a deposed leader only if it moved the fence back. Other such writes show only
-/// through their effects. Only an election that deposes an earlier leader counts as a test.
+/// Only an epoch with a successor counts as a test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C11);
     leases(world, &mut findings);
     elections(world, &mut findings);
     fences(world, &mut findings);
     caches(world, &mut findings);
+    writes(world, &mut findings);
     findings.verdict()
+}
+
+fn writes(world: &World<'_>, findings: &mut Findings) {
+    for (sent, revision) in &world.record.cluster.last_writes {
+        let Some((lease, Ok(epoch))) = sent.split_once('=').map(|(lease, it)| (lease, it.parse::<i32>())) else {
+            continue;
+        };
+        let history = world.timeline.history(&format!("/registry/coordination.k8s.io/leases/{lease}"));
+        let is_later =
+            |it: &&&Commit| matches!(it.new.as_deref(), Some(Object::Lease(it)) if holder_and_epoch(it).1 > epoch);
+        let Some(election) = history.iter().find(is_later) else { continue };
+        findings.tested(1);
+        if *revision > election.revision {
+            let at_ns = world.commits.iter().rfind(|it| it.revision <= *revision).map_or(0, |it| it.at_ns);
+            let deposed = election.revision;
+            let text = format!("epoch {epoch} of {lease} ended at revision {deposed}, but wrote revision {revision}");
+            findings.violated(at_ns, text);
+        }
+    }
 }
 
 fn leases(world: &World<'_>, findings: &mut Findings) {
@@ -163,6 +181,16 @@ mod tests {
     #[test]
     fn increasing_epochs_pass() {
         history().passes(check, Guarantee::C11, 1);
+    }
+
+    #[test]
+    fn no_write_of_an_epoch_follows_the_next_election() {
+        let mut history = history();
+        let elected = history.read(|world| world.timeline.history(&format!("{LEASES}kube-scheduler"))[3].revision);
+        history.record.cluster.last_writes.insert(format!("{LEASE}=0"), elected - 1);
+        history.passes(check, Guarantee::C11, 2);
+        history.record.cluster.last_writes.insert(format!("{LEASE}=0"), elected + 1);
+        history.flags(check, "epoch 0 of kube-system/kube-scheduler ended");
     }
 
     #[test]

@@ -4,16 +4,13 @@
 use crate::cluster::World;
 use crate::cluster::facts::{CONTROLLERS, SCHEDULER, SECOND_NS};
 use crate::findings::Findings;
-use faults::{Component, FaultAction, Kind, Ns};
-use record::bounds::MILD_LOSS_PERMILLE;
+use faults::Ns;
+use record::Assumption::{ElectionTimers, Heartbeats};
 use record::{ClusterEvent, Guarantee, Strike, Verdict};
 use std::collections::BTreeMap;
 
 /// Controller name of the scheduler's writes.
 const SCHEDULER_CONTROLLER: &str = "scheduler";
-
-/// Largest deviation of a clock's rate, in thousandths.
-const MAX_DRIFT_PERMILLE: u32 = 100;
 
 /// Time in which tasks of a former leader may take a last step before they stop. The step has no effect, because a
 /// process sends requests only while it considers itself leader. On a busy machine, `Record::slack_ns` is added.
@@ -150,37 +147,14 @@ fn was_disconnected(world: &World<'_>, member: u32, successor: &Leadership) -> b
     let ends = [member, successor.member];
     let has_an_end = |members: &[u32]| members.iter().any(|it| ends.contains(it));
     world.strikes_between(successor.from_ns.saturating_sub(FAULT_RECOVERY_NS), successor.from_ns).any(|strike| {
-        match world.action(strike) {
-            // Retransmissions can silence a link that does not count as severed.
-            Some(FaultAction::Loss { permille, .. }) => *permille > MILD_LOSS_PERMILLE && has_an_end(&strike.members),
-            // A store that stands still neither sends nor receives.
-            Some(FaultAction::Disk { .. } | FaultAction::Hang { .. } | FaultAction::Slow { .. }) => {
-                has_an_end(&strike.disabled)
-            }
-            Some(FaultAction::Membership { .. }) => has_an_end(&strike.members),
-            Some(_) | None => strike.severed.iter().any(|(from, to)| ends.contains(from) && ends.contains(to)),
-        }
+        (has_an_end(&strike.members) && world.record.breaks(strike, &Guarantee::C11B.assumed(Heartbeats)))
+            || strike.severed.iter().any(|(from, to)| ends.contains(from) && ends.contains(to))
     })
 }
 
 /// Returns whether a fault kept a member from noticing its loss of leadership in this interval.
 fn has_timing_fault(world: &World<'_>, member: u32, from_ns: Ns, until_ns: Ns) -> bool {
-    let misleads = |strike: &Strike| match strike.kind {
-        Kind::Pause | Kind::ClockFreeze | Kind::ClockJump => true,
-        Kind::ClockDrift | Kind::ComponentHang | Kind::Election | Kind::Scheduler | Kind::Frozen => {
-            match world.action(strike) {
-                Some(FaultAction::ClockDrift { permille, .. }) => permille.abs_diff(1000) > MAX_DRIFT_PERMILLE,
-                Some(FaultAction::Hang { component, .. }) => {
-                    matches!(component, Component::Election | Component::Scheduler)
-                }
-                // Neither a partition nor a dead process hides the loss of leadership.
-                Some(FaultAction::Partition { .. } | FaultAction::Kill { .. } | FaultAction::PowerLoss { .. }) => false,
-                // Other faults pause the process, or change its clock by an unknown amount.
-                _ => true,
-            }
-        }
-        _ => false,
-    };
+    let misleads = |strike: &Strike| world.record.breaks(strike, &Guarantee::C11B.assumed(ElectionTimers));
     world.strikes_between(from_ns, until_ns).any(|strike| strike.members.contains(&member) && misleads(strike))
 }
 
@@ -188,7 +162,7 @@ fn has_timing_fault(world: &World<'_>, member: u32, from_ns: Ns, until_ns: Ns) -
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
-    use faults::{Fault, Target, Trigger};
+    use faults::{Component, Fault, FaultAction, Kind, Target, Trigger};
 
     const LEASE: &str = "kube-system/kube-scheduler";
 

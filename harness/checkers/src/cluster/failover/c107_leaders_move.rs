@@ -3,7 +3,8 @@
 use crate::cluster::World;
 use crate::cluster::facts::{CONTROLLERS, SCHEDULER, SECOND_NS};
 use crate::findings::Findings;
-use faults::{Cut, FaultAction, Ns};
+use faults::Ns;
+use record::Assumption::{NoPause, PeerLinks, Power, Processes};
 use record::{ClusterEvent, Guarantee, Habit, Outage, PROGRESS_NS, Recovery, Strike, TAKEOVER_NS, Verdict};
 
 /// Checks each fault that kills, pauses or partitions the server of a leader while the other servers are healthy. The
@@ -13,11 +14,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C107);
     let has_etcd = world.record.config.habits.as_ref().is_some_and(|habits| habits.contains(&Habit::Etcd));
     for strike in world.record.strikes.iter().filter(|_| world.survives_a_member() && !has_etcd) {
-        use FaultAction::{Kill, Partition, Pause, PowerLoss};
-        let stops = matches!(
-            world.action(strike),
-            Some(Kill { .. } | PowerLoss { .. } | Pause { .. } | Partition { cut: Cut::Symmetric | Cut::Peers, .. })
-        );
+        let stops = world.record.breaks(strike, &[Processes, Power, NoPause, PeerLinks]);
         for lease in [CONTROLLERS, SCHEDULER].into_iter().filter(|_| stops && strike.members.len() == 1) {
             let Some((member, elected_ns)) = succession(world, strike, lease) else { continue };
             let from_ns = world.store_led_ns(strike.from_ns, (elected_ns - strike.from_ns).min(PROGRESS_NS));

@@ -4,7 +4,8 @@ use super::CALM_BEFORE_NS;
 use crate::cluster::World;
 use crate::cluster::facts::{SECOND_NS, node_name};
 use crate::findings::Findings;
-use faults::{FaultAction, Ns};
+use faults::Ns;
+use record::Assumption::NoPause;
 use record::{Guarantee, LEAVE_NS, PROGRESS_NS, Strike, Verdict};
 
 /// Time for a renewal at another server: a backoff, a read and a write, and the sample that sees it.
@@ -15,7 +16,7 @@ const RENEWAL_NS: Ns = SECOND_NS;
 /// has had time to switch servers and the store has a leader.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C109);
-    let pauses = world.record.strikes.iter().filter(|it| matches!(world.action(it), Some(FaultAction::Pause { .. })));
+    let pauses = world.record.strikes.iter().filter(|it| world.record.breaks(it, &[NoPause]));
     for strike in world.losses().chain(pauses).filter(|it| it.members.len() == 1 && world.survives_a_member()) {
         for node in 0..world.cluster.nodes {
             judge(world, strike, node, &mut findings);

@@ -3,8 +3,8 @@
 use crate::cluster::facts::{CONTROLLERS, SCHEDULER, SECOND_NS, node_name};
 use crate::cluster::{Object, World};
 use crate::findings::Findings;
-use faults::{Component, DiskFault, FaultAction, Ns, Scope};
-use record::bounds::{MILD_DELAY_NS, MILD_DISK_SLOWDOWN, MILD_LOSS_PERMILLE, MILD_STALL_NS};
+use faults::{Ns, Scope};
+use record::Assumption::ControllerSpeed;
 use record::{CONVERGE_NS, Guarantee, Strike, Verdict};
 
 /// Takeovers that fit into [`CONVERGE_NS`] if each leader gets twice the time of the last.
@@ -58,10 +58,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 fn repeated_takeovers(world: &World<'_>, lease: &str, findings: &mut Findings) {
     for strike in world.record.strikes.iter().filter(|it| it.members.len() == world.record.config.members as usize) {
         let until_ns = strike.from_ns + CONVERGE_NS;
-        let is_slow = matches!(
-            world.action(strike),
-            Some(FaultAction::Slow { component: Component::Controllers | Component::Informers, .. })
-        );
+        let is_slow = world.record.breaks(strike, &[ControllerSpeed]);
         if !is_slow || !world.is_alone(strike, until_ns, |other| !other.members.is_empty()) {
             continue;
         }
@@ -90,14 +87,5 @@ pub(crate) fn is_excused(world: &World<'_>, at_ns: Ns, counts: &dyn Fn(&Strike) 
 }
 
 fn is_mild(world: &World<'_>, strike: &Strike) -> bool {
-    match world.action(strike) {
-        Some(FaultAction::Loss { permille, .. }) => *permille <= MILD_LOSS_PERMILLE,
-        Some(FaultAction::Delay { delay_ns, jitter_ns, .. }) => delay_ns + jitter_ns <= MILD_DELAY_NS,
-        Some(FaultAction::Pause { .. } | FaultAction::Disk { fault: DiskFault::Stall, .. }) => {
-            strike.until_ns - strike.from_ns <= MILD_STALL_NS
-        }
-        Some(FaultAction::Disk { fault: DiskFault::Slow(times), .. }) => *times <= MILD_DISK_SLOWDOWN,
-        Some(FaultAction::Flood { .. }) => true,
-        Some(_) | None => false,
-    }
+    world.record.action(strike).is_some_and(|action| action.is_mild(strike.until_ns - strike.from_ns))
 }

@@ -13,7 +13,8 @@ pub(crate) mod site_traffic;
 use super::World;
 use super::excuses::harms;
 use super::facts::{NODES, SECOND_NS, node_condition, node_is_ready, node_name};
-use faults::{Cut, FaultAction, Ns};
+use faults::Ns;
+use record::Assumption::Reachability;
 use record::{Observation, Strike};
 
 /// Fault-free time required before a fault whose bounds are checked. Longer than the backoff of a watch.
@@ -29,11 +30,8 @@ impl World<'_> {
     }
 
     /// Returns the faults that make a whole host unreachable.
-    fn losses(&self) -> impl Iterator<Item = &Strike> {
-        self.record.strikes.iter().filter(|strike| {
-            use FaultAction::{Lost, Partition, PowerLoss};
-            matches!(self.action(strike), Some(PowerLoss { .. } | Lost { .. } | Partition { cut: Cut::Symmetric, .. }))
-        })
+    pub(super) fn losses(&self) -> impl Iterator<Item = &Strike> {
+        self.record.strikes.iter().filter(|strike| self.record.breaks(strike, &[Reachability]))
     }
 
     /// Returns the time from which the store had a leader after a fault at `from_ns`, if it elected one within

@@ -9,8 +9,9 @@ use crate::cluster::excuses::{harms, longest_overlap_ns};
 use crate::cluster::facts::{NODES, PodLife, SECOND_NS, is_active, is_ready, node_name};
 use crate::cluster::runs::{Run, instances};
 use crate::findings::Findings;
+use faults::Ns;
 use faults::aim::Host;
-use faults::{ContainerFault, Cut, FaultAction, Ns};
+use record::Assumption::{Containers, NoShutdown, Processes, Reachability, Rules};
 use record::bounds::{MAX_NODES, PROPAGATION_NS};
 use record::{Call, Callee, ClusterEvent, Guarantee, SITE, Strike, TRAFFIC_NS, Verdict};
 
@@ -81,7 +82,6 @@ fn check(world: &World<'_>, id: Guarantee, applies: impl Fn(&Call, Option<(Troub
 /// Returns the fault of a node that is recent for a call, if any. Returns `None` if there are several faults of nodes
 /// and clients, or one that no guarantee covers.
 fn only_fault<'a>(world: &'a World<'_>, call: &Call) -> Option<Option<(Trouble, &'a Strike)>> {
-    use FaultAction::{Containers, Flush, Kill, Lost, Partition, PowerLoss, Shutdown};
     let since = |from_ns: Ns| {
         let recent = world.strikes_between(from_ns.saturating_sub(CALM_BEFORE_NS), call.completed_ns);
         recent.filter(|it| (!it.nodes.is_empty() || !it.clients.is_empty()) && harms(world.record, it))
@@ -91,13 +91,13 @@ fn only_fault<'a>(world: &'a World<'_>, call: &Call) -> Option<Option<(Trouble, 
         return None;
     }
     let is_long = strike.until_ns >= strike.from_ns + TRAFFIC_NS;
-    let trouble = match world.action(strike)? {
-        PowerLoss { .. } | Lost { .. } | Partition { cut: Cut::Symmetric, .. } if is_long => Trouble::Loss,
-        Shutdown { .. } => Trouble::Shutdown,
-        Kill { .. } | Flush { .. } | Containers { fault: ContainerFault::Crash, .. } => Trouble::Restart,
-        // No guarantee bounds what other faults do to a single request.
-        _ => return None,
-    };
+    let troubles = [
+        (Trouble::Loss, is_long && world.record.breaks(strike, &[Reachability])),
+        (Trouble::Shutdown, world.record.breaks(strike, &[NoShutdown])),
+        (Trouble::Restart, world.record.breaks(strike, &[Processes, Rules, Containers])),
+    ];
+    // No guarantee bounds what other faults do to a single request.
+    let (trouble, _) = troubles.into_iter().find(|(_, applies)| *applies)?;
     Some(Some((trouble, strike)))
 }
 
@@ -192,7 +192,7 @@ impl Site<'_> {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
-    use faults::{Kind, Target};
+    use faults::{FaultAction, Kind, Target};
     use serde_json::json;
 
     /// Returns a history in which the pods `a` and `b` run on n1 and n2, n2 has a fault from 30 s to 50 s, and one call

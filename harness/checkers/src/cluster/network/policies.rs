@@ -75,7 +75,7 @@ fn matches_port(port: &NetworkPolicyPort, pod: &Pod) -> bool {
     is_number && port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
 }
 
-fn selects(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
+pub(crate) fn selects(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
     let equal = selector.match_labels.iter().flatten().all(|(key, value)| labels.get(key) == Some(value));
     let mut expressions = selector.match_expressions.iter().flatten();
     equal

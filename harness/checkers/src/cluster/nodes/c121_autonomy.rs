@@ -1,11 +1,14 @@
 //! C121: a node restarts containers and restores its rules without a server, but starts nothing after a reboot.
 
-use crate::cluster::World;
+use super::c38_failover::at;
 use crate::cluster::excuses::harms;
 use crate::cluster::facts::{SECOND_NS, is_active, node_name};
+use crate::cluster::network::policies::selects;
 use crate::cluster::runs::instances;
+use crate::cluster::{Commit, Object, World};
 use crate::findings::Findings;
-use faults::{ContainerFault, FaultAction, Ns};
+use faults::Ns;
+use record::Assumption::{Containers, Credentials, Links, Power, Processes, Rules};
 use record::bounds::REPAIR_NS;
 use record::{ClusterEvent, Guarantee, RESTART_NS, SITE, Verdict};
 
@@ -17,7 +20,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let is_late = flush.repaired_ns.is_none_or(|at_ns| at_ns > deadline_ns);
         // A pod whose policy changes before the repair may rightly stay open. C44 judges the new policy.
         let mut meanwhile = world.commits.iter().filter(|it| it.at_ns >= flush.at_ns && it.since_ns <= deadline_ns);
-        if is_late && meanwhile.any(|it| it.old.is_some() && it.key.contains("/networkpolicies/")) {
+        if is_late && meanwhile.any(|it| changes_policy_on(world, it, flush.node)) {
             continue;
         }
         findings.tested(1);
@@ -55,7 +58,7 @@ fn check_restarts(world: &World<'_>, findings: &mut Findings) {
 fn check_reboots(world: &World<'_>, findings: &mut Findings) {
     let record = world.record;
     let outages = record.strikes.iter().filter(|strike| {
-        let stops = matches!(world.action(strike), Some(FaultAction::Kill { .. } | FaultAction::PowerLoss { .. }));
+        let stops = record.breaks(strike, &[Processes, Power]);
         stops && strike.members.len() == record.config.members as usize
     });
     for outage in outages {
@@ -76,15 +79,22 @@ fn check_reboots(world: &World<'_>, findings: &mut Findings) {
     }
 }
 
+/// Returns whether a commit changes or removes a policy that selected a pod of a node.
+fn changes_policy_on(world: &World<'_>, commit: &Commit, node: u32) -> bool {
+    let Some(Object::NetworkPolicy(policy)) = commit.old.as_deref() else { return false };
+    let selector = policy.spec.as_ref().and_then(|spec| spec.pod_selector.as_ref());
+    world.lives.iter().filter_map(|life| at(life, commit.at_ns)).any(|pod| {
+        world.node_of(pod) == Some(node)
+            && pod.namespace() == policy.namespace()
+            && selector.is_none_or(|it| selects(it, pod.labels()))
+    })
+}
+
 /// Returns whether a node's agent ran throughout a period, without a fault that could keep it from working alone.
 fn is_working(world: &World<'_>, node: u32, from_ns: Ns, for_ns: Ns) -> bool {
-    use FaultAction::{Containers, Expire, Flush, Partition};
     let until_ns = from_ns + for_ns;
     let is_spared = world.strikes_on_node(node, from_ns, until_ns).all(|strike| {
-        let action = world.action(strike);
-        matches!(action, Some(Partition { .. } | Expire { .. } | Flush { .. }))
-            || matches!(action, Some(Containers { fault: ContainerFault::Crash | ContainerFault::OutOfMemory, .. }))
-            || !harms(world.record, strike)
+        world.record.breaks(strike, &[Links, Credentials, Rules, Containers]) || !harms(world.record, strike)
     });
     is_spared && until_ns <= world.record.ended_ns && !world.has_agent_event(|of| of == node, from_ns, until_ns)
 }
@@ -93,7 +103,7 @@ fn is_working(world: &World<'_>, node: u32, from_ns: Ns, for_ns: Ns) -> bool {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
-    use faults::{Kind, Target};
+    use faults::{FaultAction, Kind, Target};
     use record::Flush;
     use serde_json::json;
 

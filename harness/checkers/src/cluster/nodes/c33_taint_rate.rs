@@ -3,8 +3,9 @@
 use crate::cluster::facts::{CONTROLLERS, NO_EXECUTE, SECOND_NS, node_condition, node_is_ready, node_label, taints};
 use crate::cluster::{Commit, Node, World};
 use crate::findings::Findings;
-use faults::{Kind, Ns};
-use record::{Guarantee, Verdict};
+use faults::Ns;
+use record::Assumption::ClockRates;
+use record::{Guarantee, Strike, Verdict};
 use std::collections::BTreeMap;
 
 /// Time between taints of two nodes in a zone: 0.1 nodes per second.
@@ -84,7 +85,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 
 /// Checks the interval between the last of these times and each earlier one, back to `from_ns`.
 fn pace(world: &World<'_>, commit: &Commit, times: &[Ns], (interval_ns, from_ns): (Ns, Ns), findings: &mut Findings) {
-    let rates = |kind| matches!(kind, Kind::ClockDrift | Kind::ClockFreeze | Kind::ClockJump);
+    let rates = |strike: &Strike| world.record.breaks(strike, &Guarantee::C33.assumed(ClockRates));
     for (before, first_ns) in times.iter().enumerate().rev().skip(1).take_while(|(_, at_ns)| **at_ns >= from_ns) {
         let (span_ns, near_ns) = (commit.at_ns - first_ns, first_ns.saturating_sub(FAULT_RECOVERY_NS));
         if has_member_fault(world, near_ns, commit.at_ns, rates) {
@@ -109,8 +110,8 @@ fn pace(world: &World<'_>, commit: &Commit, times: &[Ns], (interval_ns, from_ns)
     }
 }
 
-fn has_member_fault(world: &World<'_>, from_ns: Ns, until_ns: Ns, kinds: impl Fn(Kind) -> bool) -> bool {
-    world.strikes_between(from_ns, until_ns).any(|strike| !strike.members.is_empty() && kinds(strike.kind))
+fn has_member_fault(world: &World<'_>, from_ns: Ns, until_ns: Ns, counts: impl Fn(&Strike) -> bool) -> bool {
+    world.strikes_between(from_ns, until_ns).any(|strike| !strike.members.is_empty() && counts(strike))
 }
 
 /// The rate at which nodes of a zone may be tainted, if it is not the default.
@@ -233,6 +234,7 @@ pub(crate) fn is_tainted(node: &Node) -> bool {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use faults::Kind;
 
     /// Stores a node of a zone.
     fn node(history: &mut ClusterHistoryBuilder, name: &str, zone: &str, ready: bool, tainted: bool) {

@@ -7,8 +7,9 @@ use crate::cluster::facts::{
 };
 use crate::cluster::{Commit, Pod, World};
 use crate::findings::Findings;
-use faults::{Kind, Ns};
-use record::{CONVERGE_NS, ClusterEvent, Container, Guarantee, Verdict};
+use faults::Ns;
+use record::Assumption::{self, Clocks, Connections, LinkQuality, Links, Processes, Registry, Runtime, WholeSteps};
+use record::{CONVERGE_NS, ClusterEvent, Container, Guarantee, Strike, Verdict};
 use std::collections::BTreeMap;
 
 /// Images of hollow nodes whose programs fail without a fault.
@@ -31,9 +32,11 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         world.lives.iter().filter(|life| !is_rejected(world, life)).map(|life| (life.uid, life)).collect();
     for outage in outages(world) {
         let (from_ns, until_ns) = (outage.down_ns.saturating_sub(CONVERGE_NS), outage.judged_until_ns());
-        let here: Vec<Kind> = world.strikes_on_node(outage.node, from_ns, until_ns).map(|strike| strike.kind).collect();
-        let is_killed = |kind: &Kind| matches!(kind, Kind::NodeKill | Kind::NodeRestart);
-        if !here.iter().all(|kind| is_killed(kind) || leaves_containers(*kind)) || until_ns > world.record.ended_ns {
+        let here: Vec<&Strike> = world.strikes_on_node(outage.node, from_ns, until_ns).collect();
+        let is_killed = |it: &&Strike| world.record.breaks(it, &[Processes]) && !world.record.breaks(it, &[WholeSteps]);
+        if !here.iter().all(|it| is_killed(it) || world.record.breaks(it, &NOT_NEEDED_BY_CONTAINERS))
+            || until_ns > world.record.ended_ns
+        {
             continue;
         }
         if world.lost_power(outage.node, from_ns, until_ns) {
@@ -73,20 +76,9 @@ fn is_reregistered(timeline: &Timeline<'_>, node: u32, from_ns: Ns, until_ns: Ns
     near.any(|commit| commit.removes() || commit.creates())
 }
 
-/// Returns whether a node fault, other than the death of its agent, should leave running containers alone. Pods that
-/// are evicted from a partitioned node are deleted, and so excluded anyway.
-fn leaves_containers(kind: Kind) -> bool {
-    matches!(
-        kind,
-        Kind::ContainerRuntime
-            | Kind::ImagePull
-            | Kind::NodeLink
-            | Kind::NodePartition
-            | Kind::NodeClock
-            | Kind::Reset
-            | Kind::ReconnectStorm
-    )
-}
+/// Faults that break these must leave running containers alone. Pods that are evicted from a partitioned node are
+/// deleted, and so excluded anyway.
+const NOT_NEEDED_BY_CONTAINERS: [Assumption; 6] = [Runtime, Registry, Links, LinkQuality, Clocks, Connections];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Part {
@@ -128,7 +120,7 @@ fn outages(world: &World<'_>) -> Vec<Outage> {
             outages.push(Outage { node: *node, of: Part::Agent, down_ns, up_ns: *at_ns });
         }
     }
-    for strike in world.record.strikes.iter().filter(|strike| strike.kind == Kind::ContainerRuntime) {
+    for strike in world.record.strikes.iter().filter(|strike| world.record.breaks(strike, &[Runtime])) {
         let (down_ns, up_ns) = (strike.from_ns, strike.until_ns);
         outages.extend(strike.nodes.iter().map(|node| Outage { node: *node, of: Part::Runtime, down_ns, up_ns }));
     }
@@ -304,6 +296,7 @@ fn pod_readiness(world: &World<'_>, outage: &Outage, findings: &mut Findings) {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::{ClusterHistoryBuilder, pod};
+    use faults::Kind;
 
     fn condition(ready: bool) -> String {
         format!(r#""conditions":[{{"type":"Ready","status":"{}"}}]"#, if ready { "True" } else { "False" })

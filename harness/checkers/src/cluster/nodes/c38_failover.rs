@@ -10,7 +10,8 @@ use crate::cluster::scheduling::places::{NodeRequests, is_simple};
 use crate::cluster::{Object, Pod, World};
 use crate::findings::Findings;
 use api::core::v1::Taint;
-use faults::{Kind, Ns};
+use faults::Ns;
+use record::Assumption::{NoPause, Power, ServerLinks};
 use record::{CONVERGE_NS, FAILOVER_NS, Guarantee, Strike, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -122,14 +123,14 @@ fn time_ns(detection_ns: Ns, tolerated_ns: Ns) -> Ns {
     FAILOVER_NS - DETECTION_NS - DEFAULT_TOLERATION_NS + detection_ns + tolerated_ns
 }
 
-/// Returns whether a fault of this kind makes its nodes unavailable.
-pub(crate) fn loses_nodes(kind: Kind) -> bool {
-    matches!(kind, Kind::NodePartition | Kind::NodePowerLoss | Kind::NodeLost | Kind::ZoneLost | Kind::NodePause)
+/// Returns whether a fault makes its nodes unavailable.
+pub(crate) fn loses_nodes(world: &World<'_>, strike: &Strike) -> bool {
+    !strike.nodes.is_empty() && world.record.breaks(strike, &[ServerLinks, Power, NoPause])
 }
 
 fn lost<'a>(world: &World<'a>) -> Vec<LostNode<'a>> {
     let mut lost = Vec::new();
-    for strike in world.record.strikes.iter().filter(|strike| loses_nodes(strike.kind)) {
+    for strike in world.record.strikes.iter().filter(|strike| loses_nodes(world, strike)) {
         let zone = |number: &u32| {
             let node = world.timeline.at_time(&format!("{NODES}{}", node_name(*number)), strike.from_ns);
             node.and_then(Object::node).map(zone_of)
@@ -333,6 +334,7 @@ mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use crate::history_builder::seconds;
+    use faults::Kind;
 
     fn node(history: &mut ClusterHistoryBuilder, name: &str, zone: &str, ready: bool) {
         let json = format!(

@@ -6,7 +6,7 @@ use crate::cluster::facts::{
 use crate::cluster::runs::instances;
 use crate::cluster::{Pod, World};
 use crate::findings::Findings;
-use faults::{Kind, Ns};
+use faults::Ns;
 use record::{ClusterEvent, Container, Guarantee, Verdict};
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             continue;
         };
         let since_ns = signals.asked.map_or(killed.at_ns, |asked| asked.at_ns);
-        let clock = world.strikes_on_node(killed.node, since_ns, killed.at_ns).any(|it| it.kind == Kind::NodeClock);
+        let clock = world.is_broken_on(killed.node, since_ns, killed.at_ns, Guarantee::C39.assumes());
         let Some(life) = lives.get(killed.pod_uid.as_str()).filter(|_| !clock) else { continue };
         if life.gone.is_some_and(|(at_ns, _)| at_ns <= killed.at_ns + world.sample_ns()) {
             continue;
@@ -121,6 +121,7 @@ fn probe_graces(pod: &Pod, name: &str) -> Vec<Ns> {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::{ClusterHistoryBuilder, pod};
+    use faults::Kind;
 
     fn history() -> ClusterHistoryBuilder {
         let mut history = ClusterHistoryBuilder::new();

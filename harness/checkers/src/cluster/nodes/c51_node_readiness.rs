@@ -6,7 +6,8 @@ use crate::cluster::facts::{
 };
 use crate::cluster::{Commit, Node, World};
 use crate::findings::Findings;
-use faults::{Kind, Ns};
+use faults::Ns;
+use record::Assumption::Processes;
 use record::{CONVERGE_NS, ClusterEvent, Guarantee, Verdict};
 
 /// Checks each run of an agent, and each period between two runs:
@@ -55,9 +56,9 @@ fn loss_of_readiness(world: &World<'_>, node: u32, commit: &Commit, findings: &m
         return;
     };
     let (since_ns, at_ns) = (commit.at_ns.saturating_sub(CONVERGE_NS), commit.at_ns);
-    let is_restart = |kind| matches!(kind, Kind::NodeKill | Kind::NodeCrashPoint | Kind::ProxyCrashPoint);
+    let is_restart = |strike| world.record.breaks(strike, &[Processes]);
     let mut strikes = world.strikes_between(since_ns, at_ns);
-    let is_struck = strikes.any(|it| !it.members.is_empty() || (it.nodes.contains(&node) && !is_restart(it.kind)));
+    let is_struck = strikes.any(|it| !it.members.is_empty() || (it.nodes.contains(&node) && !is_restart(it)));
     let was_silent =
         ready.status == "Unknown" && world.excuses.longest_calm_ns(Some(node), since_ns, at_ns) < at_ns - since_ns;
     if !is_struck && !was_silent && !world.lost_power(node, since_ns, at_ns) {
@@ -148,6 +149,7 @@ fn states(history: &[&Commit], from_ns: Ns, until_ns: Ns) -> Vec<(NodeState, Ns,
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use faults::Kind;
     use serde_json::json;
 
     const NODE: &str = "core/nodes/n1";

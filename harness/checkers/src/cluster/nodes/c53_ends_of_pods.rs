@@ -6,7 +6,8 @@ use crate::cluster::facts::{NODES, PodLife, SECOND_NS, grace_ns, is_active, pod_
 use crate::cluster::runs::{Run, instances};
 use crate::cluster::workload_facts::users_name;
 use crate::findings::Findings;
-use faults::{Kind, Ns};
+use faults::Ns;
+use record::Assumption::Disks;
 use record::{Answer, FORCE_DELETE, Guarantee, Verdict};
 
 /// Maximum time after a disk fault until a hollow runtime retries its write.
@@ -53,9 +54,8 @@ fn success(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
 /// Returns whether a container may have exited before its node went down. A hollow runtime reports an exit only once it
 /// is known to be on disk, and a failed write may still have reached the disk.
 fn may_have_ended_unseen(world: &World<'_>, run: &Run<'_>) -> bool {
-    let mut strikes =
-        world.strikes_on_node(run.container.node, run.until_ns.saturating_sub(SAVE_RETRY_NS), run.until_ns);
-    strikes.any(|strike| strike.kind == Kind::NodeDisk)
+    let from_ns = run.until_ns.saturating_sub(SAVE_RETRY_NS);
+    world.is_broken_on(run.container.node, from_ns, run.until_ns, &Guarantee::C53.assumed(Disks))
 }
 
 /// Returns whether the pod may have been removed without waiting for its node's agent.
@@ -102,6 +102,7 @@ mod tests {
     use super::*;
     use crate::cluster::history_builder::{ClusterHistoryBuilder, pod};
     use crate::history_builder::seconds;
+    use faults::Kind;
     use record::{Answer, UserWrite};
 
     const POD: &str = "core/pods/default/a";

@@ -10,7 +10,8 @@ use crate::cluster::{Pod, World};
 use crate::findings::Findings;
 use api::core::v1::Container;
 use faults::Ns;
-use record::{CONVERGE_NS, Guarantee, Kind, Verdict};
+use record::Assumption::{Clocks, Disks, NoPause};
+use record::{CONVERGE_NS, Guarantee, Verdict};
 
 /// Time after the start or exit of a container until its pod's status shows it. Includes a few probe periods.
 const REPORT_NS: Ns = 30 * SECOND_NS;
@@ -58,9 +59,10 @@ fn is_unproven(world: &World<'_>, uid: &str, version: &Version<'_>) -> bool {
             let mut runs = instances(&world.runs, uid, &container.name).iter();
             let shown = runs.find(|run| status.containers.iter().any(|it| it.id == run.container.id));
             shown.is_some_and(|run| {
-                let mut strikes = world.strikes_on_node(run.container.node, 0, version.at_ns);
+                let is_broken =
+                    |it| world.is_broken_on(run.container.node, 0, version.at_ns, &Guarantee::C68.assumed(it));
                 version.at_ns + SECOND_NS < run.from_ns + start_ms * 1_000_000
-                    && strikes.all(|it| !matches!(it.kind, Kind::NodeClock | Kind::NodeDisk | Kind::NodePause))
+                    && ![Clocks, Disks, NoPause].into_iter().any(is_broken)
             })
         };
         let start_ms = variable(container, "HOLLOW_START_MS").and_then(|ms| ms.parse().ok());
@@ -159,6 +161,7 @@ fn may_run_unready(pod: &Pod) -> bool {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use record::Kind;
     use serde_json::{Value, json};
 
     /// Returns a history in which the container `c1` of a pod with this policy has started.

@@ -8,7 +8,9 @@ use crate::cluster::facts::{
 use crate::cluster::runs::{Run, instances};
 use crate::findings::Findings;
 use api::core::v1::{Container, PodSpec};
-use faults::{Kind, Ns};
+use faults::Ns;
+use record::Assumption::{Clocks, Disks, NoShutdown, Processes, Runtime, WholeSteps};
+use record::Guarantee::C69;
 use record::{ClusterEvent, Guarantee, Verdict};
 use std::collections::BTreeMap;
 
@@ -103,10 +105,9 @@ impl<'a> Containers<'a> {
             return Some("started again after it had succeeded".to_owned());
         }
         let [.., _, last] = own[..] else { return None };
-        let has_true_clock = self.world.strikes_on_node(node, 0, run.from_ns).all(|it| it.kind != Kind::NodeClock);
+        let has_true_clock = !self.world.is_broken_on(node, 0, run.from_ns, &C69.assumed(Clocks));
         // A hollow runtime reports an exit once it is on disk, but the backoff counts from the exit itself.
-        let mut strikes = self.world.strikes_on_node(node, last.from_ns, last.until_ns);
-        let is_end_exact = strikes.all(|it| it.kind != Kind::NodeDisk);
+        let is_end_exact = !self.world.is_broken_on(node, last.from_ns, last.until_ns, &C69.assumed(Disks));
         let (ran_ns, waited_ns) = (last.until_ns - last.from_ns, run.from_ns.saturating_sub(last.until_ns));
         (has_true_clock && is_end_exact && ran_ns < 60 * SECOND_NS && waited_ns < BACKOFF_NS).then(|| {
             format!("started {} ms after its end number {}, without a backoff", waited_ns / 1_000_000, own.len())
@@ -117,8 +118,7 @@ impl<'a> Containers<'a> {
         let (life, seen_ns) = (self.life, at_ns + self.world.sample_ns());
         let ended_ns = life.first(|pod| !is_active(pod)).map(|it| it.at_ns).or(life.gone.map(|(at_ns, _)| at_ns));
         let has_deadline = life.last().pod.spec.as_ref().is_some_and(|spec| spec.active_deadline_seconds.is_some());
-        let is_shut_down =
-            self.world.strikes_on_node(run.container.node, at_ns, at_ns).any(|it| it.kind == Kind::NodeShutdown);
+        let is_shut_down = self.world.is_broken_on(run.container.node, at_ns, at_ns, &C69.assumed(NoShutdown));
         let may_be_evicted = hogged_mib(life.born().pod).is_some() || container.name == record::FILLER || is_shut_down;
         if has_deadline
             || may_be_evicted
@@ -138,8 +138,7 @@ impl<'a> Containers<'a> {
         let running = running.filter(|_| is_sidecar(container))?;
         let graces = life.versions.iter().map(|it| deletion_grace_ns(it.pod).unwrap_or_else(|| grace_ns(it.pod)));
         let is_graceful = life.first(is_terminating).is_some() && life.until_ns(self.world) > seen_ns;
-        let has_true_clock =
-            self.world.strikes_on_node(run.container.node, 0, at_ns).all(|it| it.kind != Kind::NodeClock);
+        let has_true_clock = !self.world.is_broken_on(run.container.node, 0, at_ns, &C69.assumed(Clocks));
         (is_graceful && has_true_clock && seen_ns + SECOND_NS < ended_ns + graces.min().unwrap_or(0))
             .then(|| format!("is a sidecar and was stopped while {} still ran", running.container.name))
     }
@@ -163,7 +162,9 @@ impl<'a> Containers<'a> {
         is_checked
             && (hangs(container)
                 || fails_hook(container)
-                || strikes.any(|it| !matches!(it.kind, Kind::NodeKill | Kind::NodeRestart | Kind::ContainerRuntime)))
+                || strikes.any(|it| {
+                    !self.world.record.breaks(it, &[Processes, Runtime]) || self.world.record.breaks(it, &[WholeSteps])
+                }))
     }
 }
 
@@ -171,6 +172,7 @@ impl<'a> Containers<'a> {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
+    use faults::Kind;
     use serde_json::{Value, json};
 
     fn pod(metadata: &Value) -> Value {

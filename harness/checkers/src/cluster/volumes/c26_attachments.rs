@@ -5,12 +5,17 @@ use crate::cluster::facts::{NODES, SECOND_NS, node_is_ready, node_name, taints};
 use crate::cluster::runs::Runs;
 use crate::findings::Findings;
 use faults::Ns;
-use record::bounds::FORCED_AFTER_NS;
+use record::bounds::{FORCED_AFTER_NS, FORCED_DETACH_KNOB};
 use record::{Guarantee, Verdict, VolumeChange, VolumeEvent};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Replaces `FORCED_AFTER_NS` if the seed has set the tunable `unmount timeout` to its extreme value.
 const FORCED_EARLY_NS: Ns = 10 * SECOND_NS;
+
+/// Returns the earliest time for a forced detach: half of its timeout, which allows for fast clocks.
+pub(crate) fn forced_after_ns(world: &World<'_>) -> Ns {
+    if world.record.knobs.iter().any(|knob| knob == FORCED_DETACH_KNOB) { FORCED_EARLY_NS } else { FORCED_AFTER_NS }
+}
 
 /// Checks the events of the storage system, whose volumes are all ReadWriteOnce, against the containers that actually
 /// ran.
@@ -73,8 +78,7 @@ fn is_running(runs: &Runs<'_>, pod_uid: &str, at_ns: Ns) -> bool {
 fn may_force(world: &World<'_>, event: &VolumeEvent) -> bool {
     let history = world.timeline.history(&format!("{NODES}{}", node_name(event.node)));
     let mut before = history.iter().filter(|commit| commit.at_ns <= event.at_ns + world.sample_ns());
-    let is_early = world.record.knobs.iter().any(|knob| knob == "unmount timeout");
-    let after_ns = if is_early { FORCED_EARLY_NS } else { FORCED_AFTER_NS };
+    let after_ns = forced_after_ns(world);
     before.any(|commit| match commit.nodes().1 {
         Some(node) if taints(node).iter().any(|taint| taint.key == "node.kubernetes.io/out-of-service") => true,
         node => event.at_ns >= after_ns && node.is_none_or(|node| !node_is_ready(node)),

@@ -1,15 +1,17 @@
-//! C55: a StatefulSet, DaemonSet, Job or CronJob does not stall before it reaches its desired state.
+//! C55 and C128: a StatefulSet, DaemonSet, Job or CronJob does not stall before it reaches its desired state.
 
 use crate::cluster::excerpts::{CRON_JOBS, DAEMON_SETS, Excerpt, JOBS, STATEFUL_SETS, Spec, daemon_node};
 use crate::cluster::facts::{
     NODES, PODS, SECOND_NS, controller_uid, is_active, is_cordoned, is_ready, largest_skew_ns, node_is_ready,
-    pod_phase, skew_ns, taints,
+    node_name, pod_node, pod_phase, skew_ns, taints,
 };
+use crate::cluster::nodes::c38_failover::stays_ns;
 use crate::cluster::objects::Parts;
+use crate::cluster::volumes::c26_attachments::forced_after_ns;
 use crate::cluster::workload_facts::{
     can_run, controller_of, has_foreign_finalizer, images, images_exist, is_being_deleted, min_ready_ns,
 };
-use crate::cluster::{Node, Pod, World};
+use crate::cluster::{Node, Pod, World, user_writes};
 use crate::findings::Findings;
 use api::ObjectMeta;
 use faults::Ns;
@@ -32,21 +34,70 @@ const ELECTED_NS: Ns = 40 * SECOND_NS;
 /// finalizer, which a restore may have brought back.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C55);
-    let (timeline, ended_ns) = (&world.timeline, world.record.ended_ns);
-    if ended_ns >= world.quiet_ns + CONVERGE_NS && largest_skew_ns(world.record) == 0 {
-        judge_timers(world, &mut findings);
+    let ended_ns = world.record.ended_ns;
+    if ended_ns >= world.quiet_ns + CONVERGE_NS {
+        if largest_skew_ns(world.record) == 0 {
+            judge_timers(world, &mut findings);
+        }
+        judge_workloads(world, ended_ns, None, &mut findings);
     }
-    let last = |prefix| timeline.below(prefix).filter_map(|(key, _)| timeline.at_end(key));
+    findings.verdict()
+}
+
+/// Checks the same at the end of each loss of one node, if nothing else has happened for long enough.
+pub(crate) fn without_a_node(world: &World<'_>) -> Verdict {
+    let mut findings = Findings::of(Guarantee::C128);
+    let record = world.record;
+    for loss in world.losses().filter(|it| it.nodes.len() == 1 && it.members.is_empty()) {
+        let others =
+            world.strikes_between(0, loss.until_ns).filter(|it| !std::ptr::eq(*it, loss)).map(|it| it.until_ns);
+        let writes = user_writes(record).filter(|at_ns| *at_ns < loss.until_ns);
+        let quiet_ns = others.chain([loss.from_ns]).map(|ns| ns + world.detection_ns()).chain(writes).fold(0, Ns::max);
+        if let Some(spare_ns) = loss.until_ns.checked_sub(quiet_ns + record.cluster.vantage.backoff_ns() + CONVERGE_NS)
+        {
+            judge_workloads(
+                world,
+                loss.until_ns,
+                Some(&Loss { node: node_name(loss.nodes[0]), spare_ns }),
+                &mut findings,
+            );
+        }
+    }
+    findings.verdict()
+}
+
+struct Loss {
+    node: String,
+    /// The time beyond [`CONVERGE_NS`] that timers had to expire.
+    spare_ns: Ns,
+}
+
+impl Loss {
+    /// Returns whether a pod may rightly still block its owner. C18 judges those that are not scheduled.
+    fn blocks(&self, world: &World<'_>, pod: &Pod) -> bool {
+        if pod_node(pod) == self.node {
+            let is_ended = matches!(pod_phase(pod), "Succeeded" | "Failed");
+            return is_being_deleted(&pod.metadata) || (!is_ended && stays_ns(pod).is_none_or(|ns| ns > self.spare_ns));
+        }
+        pod_node(pod).is_empty() || (pod_phase(pod) == "Pending" && 2 * forced_after_ns(world) > self.spare_ns)
+    }
+}
+
+fn judge_workloads(world: &World<'_>, ended_ns: Ns, loss: Option<&Loss>, findings: &mut Findings) {
+    let timeline = &world.timeline;
+    let last = |prefix| timeline.below(prefix).filter_map(|(key, _)| timeline.at_time(key, ended_ns));
+    let is_lost = |node: &str| loss.is_some_and(|it| it.node == node);
     let nodes: Vec<&Node> = last(NODES)
         .filter_map(|it| it.node())
-        .filter(|it| node_is_ready(it) && !is_cordoned(it) && taints(it).is_empty())
+        .filter(|it| node_is_ready(it) && !is_cordoned(it) && taints(it).is_empty() && !is_lost(it.name()))
         .collect();
     // In a cloud, most hosts never get an instance.
     let hosts = if world.record.cluster.cloud.is_some() { 0 } else { world.cluster.nodes as usize };
-    if nodes.len() < last(NODES).count().max(hosts) || ended_ns < world.quiet_ns + CONVERGE_NS {
-        return findings.verdict();
+    if nodes.len() + usize::from(loss.is_some()) < last(NODES).count().max(hosts) {
+        return;
     }
-    let recent = world.commits.iter().filter(|it| it.at_ns + CONVERGE_NS > ended_ns && (it.creates() || it.removes()));
+    let is_recent = |at_ns| at_ns <= ended_ns && at_ns + CONVERGE_NS > ended_ns;
+    let recent = world.commits.iter().filter(|it| is_recent(it.at_ns) && (it.creates() || it.removes()));
     let moving: BTreeSet<&str> = recent.filter_map(|it| controller_uid(it.pods().1.or(it.pods().0)?)).collect();
     for prefix in [STATEFUL_SETS, DAEMON_SETS, JOBS] {
         let workloads = last(prefix).filter_map(|it| it.excerpt());
@@ -56,6 +107,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 continue;
             };
             let own = last(PODS).filter_map(|it| it.pod()).filter(|it| controller_uid(it) == Some(workload.uid()));
+            let own = own.filter(|pod| prefix != DAEMON_SETS || !is_lost(daemon_node(pod)));
             let (held, pods): (Vec<&Pod>, Vec<&Pod>) = own.partition(|pod| is_held(&pod.metadata));
             // A StatefulSet cannot replace a pod that a finalizer holds. Other controllers replace it under another
             // name.
@@ -67,7 +119,17 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             // If a pod became ready on a node whose clock was ahead, it becomes available that much later.
             let awaits_clock = min_ready_ns(world, Some(spec.min_ready_seconds)) > CONVERGE_NS / 2;
             let awaits_cloud = pods.iter().any(|pod| world.supplied_ns(pod, ended_ns) + CONVERGE_NS > ended_ns);
-            if is_late || awaits_clock || awaits_cloud || pods.iter().any(|pod| is_backing_off(pod)) {
+            let awaits_node = loss.is_some_and(|loss| pods.iter().any(|pod| loss.blocks(world, pod)));
+            // The lost pod of a DaemonSet counts against the limit of its rolling update.
+            let is_old = |pod: &&Pod| images(pod.spec.as_deref()) != images(spec.template.spec.as_ref());
+            let awaits_rollout = loss.is_some() && prefix == DAEMON_SETS && pods.iter().any(is_old);
+            if is_late
+                || awaits_clock
+                || awaits_cloud
+                || awaits_node
+                || awaits_rollout
+                || pods.iter().any(|pod| is_backing_off(pod))
+            {
                 continue;
             }
             findings.tested(1);
@@ -84,7 +146,6 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             }
         }
     }
-    findings.verdict()
 }
 
 /// Checks that no Job has outlived its time to live, and that each CronJob that is not suspended has had an unfinished
@@ -180,6 +241,22 @@ mod tests {
         ends("apps/StatefulSet", 2, "v2", 5).flags(check, "stands still");
         ends("apps/DaemonSet", 0, "v1", 5).flags(check, "stands still");
         ends("batch/Job", 0, "v2", 5).flags(check, "stands still");
+    }
+
+    #[test]
+    fn a_pod_on_a_lost_node_must_be_evicted_and_then_may_block_its_stateful_set() {
+        let lost = |mut pod: serde_json::Value, until_s| {
+            let mut history = ends("apps/StatefulSet", 1, "v2", 5);
+            pod["spec"] = json!({"nodeName": "n1", "containers": [{"name": "c", "image": "v2"}]});
+            history.at(60).object("core/pods", "w-0", Some("apps/StatefulSet/w"), pod);
+            history.strike(Kind::NodePowerLoss, 10, until_s).nodes = vec![0];
+            history
+        };
+        lost(json!({}), 300).flags(without_a_node, "stands still");
+        lost(json!({}), 100).passes(without_a_node, Guarantee::C128, 0);
+        let mut evicted = lost(json!({"metadata": {"deletionTimestamp": "2023-11-14T22:13:56Z"}}), 300);
+        evicted.passes(without_a_node, Guarantee::C128, 0);
+        evicted.delete("core/pods/default/w-0").flags(without_a_node, "stands still");
     }
 
     #[test]

@@ -39,6 +39,7 @@ pub struct Scenario {
     name: String,
     trials: u64,
     held: u64,
+    unproven: u64,
     crashed: u64,
     cpu_s: f64,
     simulated_s: f64,
@@ -65,6 +66,7 @@ impl Scenario {
             name: name.to_owned(),
             trials: summary.trials,
             held: summary.held,
+            unproven: summary.unproven,
             crashed: summary.crashed,
             cpu_s: trial::seconds(spent_ns),
             simulated_s: trial::seconds(summary.simulated_ns),
@@ -184,14 +186,15 @@ impl Report {
 
     fn tables(&self) -> Vec<Vec<Vec<String>>> {
         let table = |header: &[&str], rows| [vec![header.iter().copied().map(String::from).collect()], rows].concat();
-        let scenarios =
-            self.scenarios.iter().map(|Scenario { name, trials, held, crashed, cpu_s, simulated_s, .. }| {
-                let [trials, held, crashed] = [trials, held, crashed].map(u64::to_string);
-                vec![name.clone(), trials, held, crashed, format!("{cpu_s:.1}"), format!("{simulated_s:.0}")]
-            });
+        let scenarios = self.scenarios.iter().map(
+            |Scenario { name, trials, held, unproven, crashed, cpu_s, simulated_s, .. }| {
+                let [trials, held, unproven, crashed] = [trials, held, unproven, crashed].map(u64::to_string);
+                vec![name.clone(), trials, held, unproven, crashed, format!("{cpu_s:.1}"), format!("{simulated_s:.0}")]
+            },
+        );
         let mutants = self.mutants.iter().flat_map(|(_, rows)| rows).map(|it| vec![it.name.clone(), it.result()]);
         let tables = [
-            table(&["scenario", "trials", "held", "crashed", "CPU s", "simulated s"], scenarios.collect()),
+            table(&["scenario", "trials", "held", "unproven", "crashed", "CPU s", "simulated s"], scenarios.collect()),
             self.scripts.iter().flat_map(scripts::Report::table).map(Vec::from).collect(),
             table(&["mutant", "result"], mutants.collect()),
         ];

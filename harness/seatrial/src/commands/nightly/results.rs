@@ -128,7 +128,12 @@ impl Night {
 
     fn exit(&self, interrupted: bool) -> Exit {
         let mut merged = self.summary();
-        merged.leave_out_untestable_failover();
+        // A night with the whole matrix and a hundred long trials has had the chance to judge each of those.
+        let is_long = |it: &Summary| it.trials >= VACUOUS_FROM && it.simulated_ns >= it.trials * record::FAILOVER_NS;
+        let has_matrix = merged.grid.trials() >= faults::matrix::cells().count() as u64;
+        if !has_matrix || !self.scenarios.iter().any(|(it, _)| is_long(&it.summary)) {
+            merged.leave_out_untestable_failover();
+        }
         let trials = match exit_of(&merged) {
             _ if interrupted => Exit::of(&merged).or_interrupted(true),
             // A scenario that ran no trial before the deadline counts as untested, not as passed.

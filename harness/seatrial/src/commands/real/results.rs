@@ -89,7 +89,7 @@ impl Results for RealTrials {
         let failed: BTreeMap<u64, Exit> = exits.filter(|(_, exit)| *exit != Exit::HELD).collect();
         // A violation takes precedence over a trial that could not run.
         let exit = failed.values().copied().min_by_key(|exit| (*exit == Exit::FAILED, exit.code()));
-        let headline = if failed.len() as u64 == summary.trials - summary.held {
+        let headline = if failed.len() as u64 == summary.failed() {
             summary.headline()
         } else {
             format!("{} of {} failed or could not run", failed.len(), counted(self.trials.len() as u64, "trial"))

@@ -104,7 +104,7 @@ impl<A: Attempt> Reduction<'_, A> {
         let calm_until_ns = end_ns.saturating_sub(*faults_ns) + SECOND_NS;
         (*faults_ns, *calm_ns) = (end_ns.min(*faults_ns), calm_until_ns.min(*calm_ns));
         for fault in case.faults.iter_mut().filter(|fault| !fault.outlasts()) {
-            fault.for_ns = fault.for_ns.min(case.config.faults_ns - fault.when.earliest());
+            fault.for_ns = fault.for_ns.min(case.config.faults_ns.saturating_sub(fault.when.earliest()));
         }
         if !self.keep_if_fails(case, "ending at the failure")? {
             self.keep_if_fails(earlier, "no faults after the failure")?;

@@ -7,6 +7,7 @@
 //!
 //! The server's kernel keeps no state of a connection until the last step arrives.
 
+use std::cell::Cell;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 
@@ -21,6 +22,11 @@ use super::{Backlog, FIRST_PORT, LAST_PORT, Network};
 /// have to retry.
 const BACKLOG: usize = 1024;
 
+thread_local! {
+    /// The address of the pod for which the current task connects.
+    pub(crate) static SOURCE: Cell<Option<IpAddr>> = const { Cell::new(None) };
+}
+
 impl Network {
     /// Returns the host that has `address` from the point of view of `host`, or `None` if there is none.
     pub(super) fn host_at(&self, host: u32, address: IpAddr) -> Option<u32> {
@@ -34,7 +40,7 @@ impl Network {
     pub(super) fn connect(&mut self, from: u32, to: u32, at: SocketAddr) -> (u32, u32) {
         let now = self.now();
         let (there, back) = (self.link(from, to), self.link(to, from));
-        let local = SocketAddr::new(self.hosts[from as usize].address, self.free_port(from));
+        let local = SocketAddr::new(SOURCE.get().unwrap_or(self.hosts[from as usize].address), self.free_port(from));
         let remote = SocketAddr::new(self.bound_ip(to, at.ip()), at.port());
         let (client, server) = (End::new(from, local, true), End::new(to, remote, false));
         let c = self.free.pop().unwrap_or(self.connections.len() as u32);

@@ -6,8 +6,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 
 use crate::Ns;
-use rt::net::{Filter, Protocol};
-use rt::net::{Names, Redirects};
+use rt::net::{Filter, Names, Protocol, Redirects};
 use rt::random::Random;
 
 use super::Network;
@@ -124,10 +123,14 @@ impl Network {
         KernelSettings { addresses: addresses.clone(), filter: filter.clone() }
     }
 
-    /// Returns whether the filter of `host` lets a connection from `peer` on another host reach its address `at`.
+    /// Returns whether the filters at both ends let a connection from `peer` reach the address `at` of `host`. A host
+    /// always reaches its own pods.
     pub(super) fn accepts(&self, host: u32, at: SocketAddr, peer: (u32, IpAddr)) -> bool {
-        let is_exempt = peer.0 == host || self.lies.filters_are_ignored;
-        is_exempt || self.hosts[host as usize].kernel.filter.accepts(at.ip(), peer.1, Protocol::Tcp, at.port())
+        let filter = |host: u32| &self.hosts[host as usize].kernel.filter;
+        let is_exempt = peer.1 == self.hosts[host as usize].address || self.lies.filters_are_ignored;
+        is_exempt
+            || (filter(peer.0).may_connect(peer.1, at.ip(), Protocol::Tcp, at.port())
+                && filter(host).accepts(at.ip(), peer.1, Protocol::Tcp, at.port()))
     }
 
     /// Returns the destination of a connection from `host` to `to`.

@@ -73,6 +73,7 @@ use event::{Event, Kind, Packet, Side};
 use kernel::Kernel;
 use link::{Link, Passage};
 
+pub(crate) use handshake::SOURCE;
 pub use kernel::KernelSettings;
 pub use lies::Lies;
 pub use link::LinkConfig;

@@ -147,6 +147,9 @@ impl Programs for Images {
         let follows_main = containers.any(|it| it.name == container.name && workload.follows_main(it));
         let starts_after = Duration::from_secs(if follows_main { workload.timing.start_seconds.into() } else { 0 });
         let never_ready = follows_main && self.model.workloads[index].is_broken(version);
+        let serves = self.model.is_scenario && !never_ready && workload.pod.host_network != Some(true);
+        let ports = workload.listeners.iter().filter(|(_, name)| **name == container.name).map(|(port, _)| *port);
+        let ports = Some(ports.collect());
         let uid = container.pod_uid.clone();
         let name = container.name.clone();
         let start =
@@ -166,7 +169,7 @@ impl Programs for Images {
         let drain = Duration::from_secs(workload.timing.shutdown_seconds.into());
         // An evicted pod must not complete its Job.
         let term_code = if workload.kind == Kind::Job { 143 } else { 0 };
-        Program { serves: false, starts_after, drain, never_ready, term_code, ..Program::server("") }
+        Program { serves, ports, starts_after, drain, never_ready, term_code, ..Program::server("") }
     }
 
     fn exists(&self, image: &str) -> bool {

@@ -76,6 +76,9 @@ const WORKLOADS: [&str; 6] = ["DaemonSet", "Pod", "StatefulSet", "Deployment", "
 /// The kinds that are created after the workloads.
 const FOLLOWING: [&str; 3] = ["Job", "CronJob", "HorizontalPodAutoscaler"];
 
+/// The kinds that only scenarios create, since only their requests travel through the network.
+const OF_REQUESTS: [&str; 2] = ["NetworkPolicy", "Ingress"];
+
 /// Webhooks are created last, since they could refuse the pods that serve them.
 pub(crate) const WEBHOOKS: [&str; 2] = ["MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"];
 
@@ -299,9 +302,15 @@ fn has_workload(objects: &[Manifest]) -> bool {
     objects.iter().any(|it| WORKLOADS.contains(&it.kind()))
 }
 
-/// Returns the position of a kind in the order of creation, or `None` if drills do not create it.
+/// Returns the position of a kind in the order of creation, or `None` if it is never created.
 fn creation_rank(kind: &str) -> Option<usize> {
-    SUPPORTING.iter().chain(&WORKLOADS).chain(&FOLLOWING).chain(&WEBHOOKS).position(|it| *it == kind)
+    SUPPORTING
+        .iter()
+        .chain(&OF_REQUESTS)
+        .chain(&WORKLOADS)
+        .chain(&FOLLOWING)
+        .chain(&WEBHOOKS)
+        .position(|it| *it == kind)
 }
 
 fn general_assumptions(settings: &Settings) -> Vec<String> {

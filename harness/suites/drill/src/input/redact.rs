@@ -62,6 +62,11 @@ pub(super) fn redact(manifest: &mut Manifest) {
         "Service" => service(&mut object["spec"]),
         // The placement has the scheduler's choice.
         "Pod" if is_live => remove(&mut object["spec"], &["nodeName"]),
+        // The built-in controller serves it, over plain HTTP.
+        "Ingress" => {
+            keep(object, "/spec", "defaultBackend rules");
+            object["spec"]["ingressClassName"] = "seaworthy".into();
+        }
         "Job" => job(object),
         "CronJob" => object.pointer_mut("/spec/jobTemplate").into_iter().for_each(metadata),
         "HorizontalPodAutoscaler" => autoscaler(&mut object["spec"]),

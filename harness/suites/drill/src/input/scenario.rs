@@ -16,7 +16,7 @@ use api::core::v1::{Node, Pod};
 use api::patch::PatchKind;
 use api::{ObjectExt, schema};
 use faults::{Ns, Target};
-use record::{ApplicationFile, ChangeStep, LoadedApplication, Place, Places, SCENARIO_KEYS};
+use record::{ApplicationFile, ChangeStep, LoadedApplication, Place, Places, SCENARIO_KEYS, TimedChange};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,9 +108,16 @@ pub fn read_scenario(scenario: &ApplicationFile<'_>, read: ReadFiles<'_>) -> Res
     let mut assumptions = super::general_assumptions(&settings);
     assumptions.extend(application.assumptions.iter().skip(assumptions.len()).cloned());
     assumptions.extend(application.unjudged.iter().map(|it| format!("{} is not judged: {}.", it.subject, it.reason)));
+    let is_subject = |it: &&Manifest| !it.pod_spec().is_null() || matches!(it.kind(), "Service" | "Ingress");
+    let subjects = current.iter().filter(is_subject).map(|it| it.subject().to_string()).collect();
+    let model = crate::workload::Model::of_scenario(application.clone(), settings.clone());
+    assumptions.extend(crate::routes::assumption(&model));
     let input = json!(Input { application, settings, conditions, operations }).to_string();
-    let changes = scenario.changes.iter().map(|step| step.change.clone()).collect();
-    Ok(LoadedApplication { application: record::Application { focus: None, input, assumptions, nodes, changes }, pods })
+    let changes = scenario.changes.iter().flat_map(|ChangeStep { change, rounds_ns, .. }| {
+        rounds_ns.iter().map(|delay_ns| TimedChange { at_ns: change.at_ns + delay_ns, ..change.clone() })
+    });
+    let application = record::Application { focus: None, input, assumptions, nodes, changes: changes.collect() };
+    Ok(LoadedApplication { application, pods, subjects })
 }
 
 struct Reader<'a> {

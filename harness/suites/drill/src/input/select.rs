@@ -73,7 +73,7 @@ impl Snapshot {
         self.release = Release::of(&written, lifetimes::needed_before_upgrade(&with_twins));
         let mut created = Vec::new();
         for Document { manifest, .. } in all.values() {
-            match role(manifest, &all) {
+            match role(manifest, &all, options) {
                 Role::Created => {
                     note_changes(manifest, &all, &mut notes);
                     created.push(manifest.key());
@@ -227,7 +227,7 @@ fn drop_external_webhooks(all: &mut Documents, notes: &mut Notes) {
     }
 }
 
-fn role(manifest: &Manifest, all: &Documents) -> Role {
+fn role(manifest: &Manifest, all: &Documents, options: &Options) -> Role {
     let (kind, object) = (manifest.kind(), &manifest.object);
     let (spec, owner) = (&object["spec"], controller(manifest));
     let claim = key("PersistentVolumeClaim", text(&spec["claimRef"]["namespace"]), text(&spec["claimRef"]["name"]));
@@ -239,6 +239,7 @@ fn role(manifest: &Manifest, all: &Documents) -> Role {
         ("MutatingAdmissionPolicy", _) => {
             Role::LeftOut("Mutating policies are left out, so objects lack their changes", manifest.name().to_owned())
         }
+        _ if options.is_scenario && super::OF_REQUESTS.contains(&kind) && is_run(manifest) => Role::Created,
         _ if !validate::matters(kind) => Role::LeftOut(NO_EFFECT, kind.to_owned()),
         _ if !is_run(manifest) => Role::LeftOut(HOOKS, manifest.title()),
         _ if WEBHOOKS.contains(&kind) && items(&object["webhooks"]).is_empty() => Role::Implied,

@@ -22,6 +22,7 @@ pub(super) struct SettingsFile {
     name: String,
     text: String,
     content: Content,
+    is_scenario: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -91,6 +92,8 @@ struct Expect {
     max_outage_seconds: Option<u32>,
     min_ready: Option<u32>,
     max_heal_seconds: Option<u32>,
+    max_failed_percent: Option<f64>,
+    max_latency_ms: Option<u32>,
     always: Option<String>,
     eventually: Option<String>,
 }
@@ -118,7 +121,7 @@ impl SettingsFile {
     /// Parses the file, except for some keys. Without one, all settings have their defaults.
     pub fn read(source: Option<&Source>, except: &[&str]) -> Result<Self, InputError> {
         let Some(Source { name, bytes }) = source else { return Ok(Self::default()) };
-        let mut file = Self { name: name.clone(), text: documents::decode(name, bytes)?, content: Content::default() };
+        let mut file = Self { name: name.clone(), text: documents::decode(name, bytes)?, ..Self::default() };
         file.content = record::parse_toml_without(&file.text, except).map_err(|error| {
             let why = format!("invalid TOML settings: {}", record::with_nearest(error.message()));
             file.error(error.span().unwrap_or_default(), &why)
@@ -161,6 +164,7 @@ impl SettingsFile {
         }
         expect.retain(|entry| entry.get_ref().limits() != Limits::default());
         (self.content.timing, self.content.expect) = (timing, expect);
+        self.is_scenario = true;
         Ok((self.settings(objects)?, conditions))
     }
 
@@ -186,6 +190,10 @@ impl SettingsFile {
             settings.timings.push((target, timing(*start_seconds, *shutdown_seconds, usual)));
         }
         for entry in &self.content.expect {
+            if entry.get_ref().limits_requests() && !self.is_scenario {
+                let why = "max_failed_percent and max_latency_ms apply in scenarios, since drills send no requests";
+                return Err(self.error(entry.span(), why));
+            }
             settings.expectations.push(entry.get_ref().resolve(objects).map_err(|why| self.error(entry.span(), &why))?);
         }
         Ok(settings)
@@ -194,8 +202,13 @@ impl SettingsFile {
 
 impl Expect {
     fn limits(&self) -> Limits {
-        let Self { ignore, max_outage_seconds, min_ready, max_heal_seconds, .. } = *self;
-        Limits { ignore, max_outage_seconds, min_ready, max_heal_seconds }
+        let Self { ignore, max_outage_seconds, min_ready, max_heal_seconds, max_latency_ms, .. } = *self;
+        let max_failed_per_million = self.max_failed_percent.map(|percent| (percent * 1e4).round() as u32);
+        Limits { ignore, max_outage_seconds, min_ready, max_heal_seconds, max_failed_per_million, max_latency_ms }
+    }
+
+    fn limits_requests(&self) -> bool {
+        self.max_failed_percent.is_some() || self.max_latency_ms.is_some()
     }
 
     /// Checks an entry of a scenario, and removes its conditions.
@@ -203,9 +216,12 @@ impl Expect {
         let sources = [(true, self.always.take()), (false, self.eventually.take())];
         let has_limits = self.limits() != Limits::default();
         if !has_limits && sources.iter().all(|(_, source)| source.is_none()) {
-            return Err(
-                "nothing is expected; set max_outage_seconds, min_ready, max_heal_seconds, always or eventually".into(),
-            );
+            return Err("nothing is expected; set max_outage_seconds, max_failed_percent, max_latency_ms, min_ready, \
+                 max_heal_seconds, always or eventually"
+                .into());
+        }
+        if self.max_failed_percent.is_some_and(|percent| !(0.0..=100.0).contains(&percent)) {
+            return Err("max_failed_percent must be from 0 to 100".into());
         }
         if !self.drills.is_empty() {
             return Err("a scenario has no drills; remove `drills`".into());
@@ -246,6 +262,9 @@ impl Expect {
             (Some(_), Some(_)) => Err("set either service or workload".into()),
             (Some(_), None) if self.min_ready.or(self.max_heal_seconds).is_some() => {
                 Err("min_ready and max_heal_seconds apply to a workload, not to a service".into())
+            }
+            (None, Some(_)) if self.limits_requests() => {
+                Err("max_failed_percent and max_latency_ms apply to a service, not to a workload".into())
             }
             (None, None) if namespace.is_some() => Err("namespace needs a service or a workload".into()),
             (Some(name), None) => find(objects, &["Service"], namespace, name).map(Some),

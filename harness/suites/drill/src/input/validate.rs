@@ -42,7 +42,7 @@ pub(super) fn resource(document: &Document) -> Result<Option<&'static Resource>,
 
 /// Returns whether objects of a built-in kind have an effect on drills.
 pub(super) fn matters(kind: &str) -> bool {
-    creation_rank(kind).is_some() || kind == "Node"
+    (creation_rank(kind).is_some() && !super::OF_REQUESTS.contains(&kind)) || kind == "Node"
 }
 
 /// Checks the types of an object's fields and normalizes their values. Removes unknown fields and returns their paths.

@@ -3,9 +3,14 @@
 //! ```text
 //! input::read_scenario ─▶ Input, in the record ─▶ Session ─ install, steps ─▶ API servers
 //!                      store, containers, faults ─▶ view ─▶ Observer, conditions ─▶ verdict ─▶ ApplicationHistory
+//!                                   clients ─▶ the simulated network ─▶ requests ──┘
 //! ```
 
+mod assumptions;
+mod clients;
+mod requests;
 mod steps;
+mod tally;
 mod verdict;
 mod view;
 
@@ -23,14 +28,14 @@ use api::core::v1::{Node, PersistentVolumeClaim};
 use api::storage::v1::{StorageClass, VolumeAttachment};
 use api::{ObjectExt, is_node_ready};
 use client::{Client, ClientConfig, Informers};
-use record::{ApplicationHistory, Broken, STUCK_NS, TimedChange};
+use record::{ApplicationHistory, Broken, Ns, STUCK_NS, TimedChange, Unproven};
 use rt::lock;
 use rt::task::BoxFuture;
 use rt::time::{Instant, sleep};
 use serde_json::json;
 use simulator::World;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use view::View;
 
@@ -54,6 +59,8 @@ pub fn prepare(world: World, application: &record::Application, api: ClientConfi
         operations: input.operations,
         changes: application.changes.clone(),
         state: Mutex::new(state),
+        hosts: OnceLock::new(),
+        callers: Mutex::default(),
         world,
     })
 }
@@ -65,6 +72,8 @@ struct Session {
     changes: Vec<TimedChange>,
     view: Mutex<View>,
     state: Mutex<State>,
+    hosts: OnceLock<storms::ClientHosts>,
+    callers: Mutex<Vec<clients::Caller>>,
 }
 
 #[derive(Default)]
@@ -72,13 +81,19 @@ struct State {
     is_up: bool,
     /// The last applied form of each object, by path.
     applied: BTreeMap<String, Manifest>,
-    /// The steps that have ended, with or without success.
-    done: BTreeSet<u32>,
+    /// The steps that have ended, with or without success, each with its planned time.
+    done: BTreeSet<(u32, Ns)>,
     /// Each with its time in milliseconds.
     defects: Vec<(u64, Defect)>,
     broken: Vec<Broken>,
     has_faults: bool,
     has_lost_nodes: bool,
+    /// The Services and Ingresses that no client may call, by name.
+    unreachable: BTreeMap<String, Unproven>,
+    /// For each node that has had a fault, the end of the last one.
+    touched_ns: BTreeMap<usize, Ns>,
+    /// For each Service, the last time at which the agent of an endpoint did not run.
+    agent_stopped_ns: BTreeMap<usize, Ns>,
 }
 
 impl Session {
@@ -112,6 +127,10 @@ impl Session {
         self.admin.install(Version::First, None).await
     }
 
+    fn now_ms(&self) -> u64 {
+        self.admin.observer().now_ms()
+    }
+
     fn is_over(&self) -> bool {
         let is_true = lock(&self.view).are_eventual_conditions_true();
         let observer = self.admin.observer();
@@ -125,6 +144,7 @@ impl storms::Application for Session {
         let Admin { model, observer, .. } = &self.admin;
         let node = &model.application.nodes[node as usize];
         config.hollow_capacity = capacity(node);
+        config.serves_ingresses = model.application.all().any(|it| it.kind() == "Ingress");
         config.runtime.upkeep.max_pods = config.hollow_capacity.pods;
         config.programs =
             Arc::new(Images { model: model.clone(), observer: observer.clone(), others: config.programs.clone() });
@@ -147,13 +167,28 @@ impl storms::Application for Session {
         let mut observer = self.admin.observer();
         let mut state = lock(&self.state);
         state.has_faults = disruption.has_faults;
+        state.touched_ns.values_mut().for_each(|until_ns| *until_ns = self.world.now_ns().min(*until_ns));
+        state.touched_ns.extend(disruption.touched.iter().map(|node| (*node as usize, Ns::MAX)));
         state.has_lost_nodes |= !down.is_empty();
         disruption.off.iter().for_each(|node| observer.containers_died(&nodes[*node as usize].name));
         observer.traffic.hung.clone_from(&disruption.hung);
         observer.set_down(down);
     }
 
-    fn install(self: Arc<Self>) -> BoxFuture<'static, bool> {
+    fn taints(&self) -> Vec<String> {
+        let of_nodes = self.admin.model.application.nodes.iter().map(|node| json!(node.taints));
+        let patches = self
+            .operations
+            .values()
+            .filter_map(|it| if let Operation::Patch { patch, .. } = it { Some(patch) } else { None });
+        let lists = Vec::from_iter(of_nodes.chain(patches.map(|patch| patch["spec"]["taints"].clone())));
+        let keys = lists.iter().filter_map(|it| it.as_array()).flatten().filter_map(|taint| taint["key"].as_str());
+        let keys: BTreeSet<&str> = keys.filter(|key| !key.starts_with("node.kubernetes.io/")).collect();
+        keys.into_iter().map(str::to_owned).collect()
+    }
+
+    fn install(self: Arc<Self>, hosts: storms::ClientHosts) -> BoxFuture<'static, bool> {
+        self.hosts.get_or_init(|| hosts);
         Box::pin(async move {
             if let Err(error) = self.set_up().await {
                 let broken = Broken {
@@ -167,6 +202,7 @@ impl storms::Application for Session {
             let is_up = self.admin.observer().incomplete().is_empty();
             if is_up {
                 self.admin.await_availability().await;
+                self.admit_callers().await;
             }
             is_up
         })
@@ -182,6 +218,9 @@ impl storms::Application for Session {
             let mut state = lock(&self.state);
             state.is_up = true;
             state.defects.extend(causes::broken_services(&observer).into_iter().map(|defect| (0, defect)));
+        }
+        for index in 0..lock(&self.callers).len() {
+            drop(self.world.spawn("client", Arc::clone(&self).keep_calling(index)));
         }
         for change in self.changes.clone() {
             drop(self.world.spawn("step", Arc::clone(&self).take_step(change)));

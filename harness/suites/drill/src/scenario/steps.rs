@@ -32,7 +32,7 @@ impl Session {
         };
         let at_ns = self.admin.observer().now_ms() * 1_000_000;
         let mut state = lock(&self.state);
-        state.done.insert(change.step);
+        state.done.insert((change.step, change.at_ns));
         state.broken.extend(result.err().map(|why| failed(&change, at_ns, &why)));
     }
 

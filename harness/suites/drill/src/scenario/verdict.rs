@@ -1,6 +1,6 @@
 //! Judges a scenario's run by the rules of drills, and returns its measurements for the record.
 
-use super::{Session, State, steps};
+use super::{Session, State, assumptions, requests, steps};
 use crate::causes::{self, Evidence};
 use crate::course::{Cause, Course, Defect, Run};
 use crate::judge::{self, Failure};
@@ -9,7 +9,7 @@ use crate::trials::Trial;
 use crate::workload::Model;
 use api::core::v1::{Event, Node};
 use faults::Ns;
-use record::{ApplicationHistory, Broken, Measure};
+use record::{ApplicationHistory, Broken, Measure, Unproven, UnprovenCause};
 use rt::lock;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +29,7 @@ pub(super) fn history(session: &Session) -> ApplicationHistory {
     let view = lock(&session.view);
     let state = lock(&session.state);
     let mut history = ApplicationHistory { judged: 1, broken: state.broken.clone(), ..<_>::default() };
+    history.breaks = assumptions::broken(model, &session.operations, state.is_up && run.obstacles.is_empty());
     if !state.is_up && !history.broken.is_empty() {
         return history;
     }
@@ -37,14 +38,38 @@ pub(super) fn history(session: &Session) -> ApplicationHistory {
         return history;
     }
     let end_ns = run.duration_ms * MS_NS;
-    let unfinished = session.changes.iter().filter(|it| !state.done.contains(&it.step));
+    let unfinished = session.changes.iter().filter(|it| !state.done.contains(&(it.step, it.at_ns)));
     history.broken.extend(view.broken(run.duration_ms));
     history.broken.extend(unfinished.map(|it| steps::failed(it, end_ns, "it never ends")));
-    history.broken.extend(unmeasured(model, &run));
+    let callers = lock(&session.callers);
+    let is_called = |subject: usize| {
+        callers.iter().any(|it| it.route.url.is_none() && model.workloads.len() + it.route.service == subject)
+    };
+    history.broken.extend(unmeasured(model, &run, &is_called));
+    let cause = if state.has_faults { UnprovenCause::LastingFault } else { UnprovenCause::Application };
+    for (&subject, obstacle) in run.obstacles.iter().filter(|(it, _)| !judge::limits(model, &run.case, **it).ignore) {
+        let course = &run.courses[subject];
+        let name = model.subject(subject).to_string();
+        let obstacle = format!(
+            "{name} has not healed, with {} of {} replicas ready: {}",
+            course.last(),
+            course.wanted,
+            obstacle.text
+        );
+        if course.last() < course.wanted || excused.contains(&subject) {
+            let is_meant = model.workloads[subject].is_broken(session.admin.observer().version_of(subject));
+            let cause = if state.has_faults || is_meant { cause } else { UnprovenCause::Unexplained };
+            history.unproven.push(Unproven { subject: name, obstacle, cause });
+        }
+    }
+    history.unproven.extend(state.unreachable.values().cloned());
     let measured: Vec<_> = (0..run.courses.len()).filter(|it| run.courses[*it].replicas > 0).collect();
     history.judged += (view.condition_count() + session.changes.len() + measured.len()) as u64;
     history.measures.extend(excused.into_iter().map(|subject| excuse(session, subject, end_ns)));
-    history.measures.extend(measured.into_iter().flat_map(|subject| measures(model, &run, subject)));
+    history
+        .measures
+        .extend(measured.into_iter().flat_map(|subject| measures(model, &run, subject, is_called(subject))));
+    requests::judge(model, &run, &callers, cause, &mut history);
     history.counts.extend(model.subjects().zip(&run.courses).map(|(subject, course)| counts(subject, course)));
     history
 }
@@ -66,11 +91,15 @@ fn failures(model: &Model, run: &Run, state: &State) -> Vec<Broken> {
 }
 
 /// Returns the expectations that would pass only because their subject has no measurements.
-fn unmeasured(model: &Model, run: &Run) -> Vec<Broken> {
+fn unmeasured(model: &Model, run: &Run, is_called: &dyn Fn(usize) -> bool) -> Vec<Broken> {
     let expectations = model.settings.expectations.iter().filter(|it| !it.limits.ignore);
     let targets: BTreeSet<&Subject> = expectations.flat_map(|it| &it.target).collect();
     let broken = |target: &Subject| {
+        let limits = model.settings.limits(Drill::Storm.name(), target);
+        let needs_requests =
+            target.kind == "Service" && limits.max_failed_per_million.or(limits.max_latency_ms).is_some();
         let why = match model.subjects().position(|it| it == target) {
+            Some(subject) if needs_requests && !is_called(subject) => "no client can send it requests",
             Some(subject) if run.courses[subject].replicas > 0 => return None,
             Some(subject) if model.is_judged(subject) => "it has no ready pod before the first step",
             Some(_) => "it is the address of one pod, has no ports, or is a hook",
@@ -183,7 +212,8 @@ fn moment_ms(model: &Model, Failure { run, subject, violation, .. }: &Failure<'_
     }
 }
 
-fn measures(model: &Model, run: &Run, subject: usize) -> Vec<Measure> {
+/// Returns the measures that follow from pods and endpoints. Failed requests are computed only if none are sent.
+fn measures(model: &Model, run: &Run, subject: usize, is_called: bool) -> Vec<Measure> {
     let course: &Course = &run.courses[subject];
     let measure = |what: &str, ms: u64, is_open| Measure {
         name: format!("{}: {what}", model.subject(subject)),
@@ -192,7 +222,8 @@ fn measures(model: &Model, run: &Run, subject: usize) -> Vec<Measure> {
     };
     let outage = measure("outage", course.outage_ms(run.duration_ms), course.last() == 0);
     if subject >= model.workloads.len() {
-        return vec![outage, measure("some requests fail", course.degraded_ms(run.duration_ms), false)];
+        let degraded_ms = if is_called { 0 } else { course.degraded_ms(run.duration_ms) };
+        return vec![outage, measure("some requests fail", degraded_ms, false)];
     }
     let longest_ms = course.longest_shortage_ms(run.duration_ms);
     let has_service = run.courses[model.workloads.len()..].iter().any(|it| it.workloads.contains(&subject));

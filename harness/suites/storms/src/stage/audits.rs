@@ -28,7 +28,12 @@ impl Stage {
 
     /// Audits the running members, if an audit is due at this second.
     pub(crate) fn audit(&self, at_ns: Ns) {
-        let interval_ns = if at_ns <= self.config.faults_ns { AUDIT_INTERVAL_NS } else { CALM_AUDIT_INTERVAL_NS };
+        let interval_ns =
+            if at_ns <= self.origin_ns() + self.config.faults_ns && self.phases.get().idle_time(at_ns).is_zero() {
+                AUDIT_INTERVAL_NS
+            } else {
+                CALM_AUDIT_INTERVAL_NS
+            };
         // Conformance tests write the statuses of objects themselves.
         if !at_ns.is_multiple_of(interval_ns) || self.config.tests.is_some() {
             return;

@@ -2,16 +2,18 @@
 
 pub(crate) mod administrator;
 pub(crate) mod audits;
+mod clients;
 pub(crate) mod cloud;
 mod conformance;
 mod disruption;
+mod inspection;
 mod mirror;
 mod nodes;
 mod processes;
 mod webhook;
 
-use crate::addresses::{api_server, client_address, ip};
-use crate::application::Application;
+use crate::addresses::{api_server, ip};
+use crate::application::{Application, ClientHosts};
 use crate::archive::Archives;
 use crate::component;
 use crate::crowd::{Callers, Crowd, create_objects};
@@ -23,7 +25,7 @@ use crate::sampler::Sampler;
 use crate::settings::Settings;
 use crate::stage::administrator::{Administrator, Files};
 use crate::stage::mirror::Mirror;
-use crate::stage::nodes::{Nodes, run_client_host};
+use crate::stage::nodes::Nodes;
 use crate::stage::processes::first_program;
 use crate::storm::{HostStates, Storm};
 use crate::trial::{Cost, Outcome, SECOND, Swerve, Trial, empty_record, panic_record, thread_cpu_ns};
@@ -33,27 +35,32 @@ use faults::{FaultAction, Ns, Schedule, Target};
 use hollow::Fault;
 use record::{ApplicationHistory, ClusterEvent, ClusterHistory, Config, Flood, Membership, Record};
 use roles::Server;
-use rt::lock;
 use rt::task::BoxFuture;
 use rt::time::Timestamp;
+use rt::{Live, lock};
 use simcluster::API_PORT;
 use simulator::{DiskFaults, HostId, LinkConfig, Withheld, World};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
 use store::Format;
 use tokio::sync::Notify;
-use workloads::cluster::ADMINISTRATOR;
-use workloads::store::{Setting, member_number};
+use workloads::cluster::{ADMINISTRATOR, Phases};
+use workloads::store::member_number;
 use workloads::{RecordedHistory, Recorder, RecorderEvent};
+
+/// Time for the probes' last attempts, once an application has healed or is stuck.
+const LAST_PROBES_NS: Ns = 20 * SECOND;
 
 /// Runs a trial in `world`. Returns the archived observations separately from the record.
 pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Outcome, Archives) {
     if crate::settings::draws_knobs(&trial) {
         rt::knobs::draw(trial.seed);
+    }
+    if trial.config.failover(trial.seed).is_some() {
+        rt::knobs::set_extreme(record::bounds::FORCED_DETACH_KNOB);
     }
     let stage = Arc::new(Stage::new(world, &trial, foreign));
     let listener = Listener {
@@ -74,32 +81,31 @@ pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Out
     if stage.application.is_none() {
         stage.begin(&trial);
     }
+    stage.start_clients(trial.seed);
     stage.hang_webhooks();
     for host in stage.topology.hosts().filter(|host| host.client().is_none()) {
         stage.set_cpu(host, 1);
         stage.world.spawn("supervisor", Arc::clone(&stage).supervise(host));
     }
-    stage.world.spawn("storm", Arc::clone(&stage).inject_faults());
+    let injector = stage.world.spawn("storm", Arc::clone(&stage).inject_faults());
     stage.world.spawn("sampler", Arc::clone(&stage).sample_periodically(trial.swerve));
-    match stage.application.clone() {
-        None => stage.world.sleep_until_ns(workloads::store::timeline(&stage.config).ended_ns).await,
-        Some(application) => {
-            if Arc::clone(&application).install().await {
-                stage.world.sleep_until_ns(stage.world.now_ns().next_multiple_of(SECOND)).await;
-                let [fault_phase, calm_phase] =
-                    [stage.config.faults_ns, stage.config.calm_ns].map(Duration::from_nanos);
-                stage.begin(&trial);
-                application.play(fault_phase, calm_phase).await;
-            }
-        }
+    if let Some(application) = stage.application.clone() {
+        stage.run_application(application, &trial).await;
     }
-    stage.collect(&trial)
+    stage.world.sleep_until_ns(stage.phases.get().ended_ns).await;
+    injector.abort();
+    let (record, archives) = stage.collect(&trial);
+    stage.clients.iter().for_each(|host| stage.world.kill(*host));
+    let inspections = stage.inspect().await;
+    (stage.close(Record { inspections, ..record }), archives)
 }
 
 /// The simulation of a trial and everything that controls it.
 pub(crate) struct Stage {
     pub(crate) world: World,
+    /// That of the trial, with a calm phase that includes the time of long faults.
     pub(crate) config: Config,
+    pub(crate) phases: Live<Phases>,
     topology: Topology,
     pub(crate) members: Vec<HostId>,
     pub(crate) clients: Vec<HostId>,
@@ -148,7 +154,9 @@ pub(crate) struct Stage {
 
 impl Stage {
     fn new(world: World, trial: &Trial, foreign: Vec<Files>) -> Self {
-        let config = trial.config.clone();
+        let Config { faults_ns, calm_ns, .. } = trial.config;
+        let config =
+            Config { calm_ns: calm_ns + trial.schedule.healed_ns(faults_ns) - faults_ns, ..trial.config.clone() };
         let add = |prefix: &str, number: u32, host| world.add_host(&format!("{prefix}{}", number + 1), ip(host));
         let members: Vec<HostId> = (0..config.members).map(|number| add("s", number, Host::Member(number))).collect();
         let clients: Vec<HostId> =
@@ -181,6 +189,11 @@ impl Stage {
             mirror: (targets_pods || application.is_some()).then(Mutex::default),
             application,
             origin_ns: OnceLock::new(),
+            phases: Live::new(Phases {
+                healed_ns: faults::FOREVER_NS,
+                ended_ns: faults::FOREVER_NS,
+                steps_ns: Arc::default(),
+            }),
             withheld: Mutex::default(),
             due: Notify::new(),
             compaction: Arc::default(),
@@ -210,54 +223,37 @@ impl Stage {
         let now_ns = self.world.now_ns();
         let origin_ns =
             *self.origin_ns.get_or_init(|| if self.application.is_some() { now_ns - now_ns % SECOND } else { 0 });
-        let config = Config { faults_ns: origin_ns + self.config.faults_ns, ..self.config.clone() };
+        let healed_ns = origin_ns + trial.schedule.healed_ns(self.config.faults_ns);
+        let ended_ns = if self.application.is_some() { faults::FOREVER_NS } else { healed_ns + trial.config.calm_ns };
+        self.phases.set(Phases { healed_ns, ended_ns, steps_ns: steps_ns(trial).map(|ns| origin_ns + ns).collect() });
         let mut schedule = trial.schedule.clone();
         schedule.faults.iter_mut().for_each(|fault| fault.postpone(origin_ns));
-        *lock(&self.storm) = Storm::new(&schedule, self.topology, config.faults_ns);
+        *lock(&self.storm) = Storm::new(&schedule, self.topology, healed_ns);
         if origin_ns > 0 {
             self.due.notify_one();
         }
         if let Some(host) = self.nodes.crowd {
-            self.world.spawn_on(host, "crowd", create_objects(self.api_servers(), config.size()));
-        }
-        if self.application.is_none() || config.has_users() {
-            self.start_clients(&config, trial.seed);
-        } else {
-            self.clients.iter().for_each(|host| self.world.start(*host, || Box::pin(std::future::pending())));
+            self.world.spawn_on(host, "crowd", create_objects(self.api_servers(), self.config.size()));
         }
     }
 
-    fn start_clients(&self, config: &Config, seed: u64) {
-        let endpoints = (0..config.members).map(client_address).collect();
-        let setting = Setting { recorder: self.recorder.clone(), endpoints, config: config.clone(), seed };
-        let users = self.users_setting(config, seed);
-        if let Some((host, users)) = self.nodes.crowd.zip(users.clone()) {
-            self.world.spawn_on(host, "probe", workloads::cluster::probe_api(users));
+    /// Installs an application, and runs its steps. Sets the end of the trial, which depends on how it heals.
+    async fn run_application(&self, application: Arc<dyn Application>, trial: &Trial) {
+        let hosts =
+            ClientHosts { outside: self.clients[0], nodes: self.nodes.ids.clone(), phases: self.phases.clone() };
+        if Arc::clone(&application).install(hosts).await {
+            self.world.sleep_until_ns(self.world.now_ns().next_multiple_of(SECOND)).await;
+            self.begin(trial);
+            let fault_phase = Duration::from_nanos(self.phases.get().healed_ns - self.origin_ns());
+            application.play(fault_phase, Duration::from_nanos(trial.config.calm_ns)).await;
         }
-        for (host, id) in (0..).zip(&self.clients) {
-            let (setting, users) = (setting.clone(), users.clone());
-            let (api_servers, suite) = (self.api_servers(), self.suite(seed));
-            // Clients that start again would write their values a second time.
-            let begun = AtomicBool::new(false);
-            let process = move || -> Process {
-                if begun.swap(true, Ordering::Relaxed) {
-                    return Box::pin(std::future::pending());
-                }
-                // Tests run instead of the store clients, which would compact revisions that the tests' watches still
-                // need.
-                if let Some(suite) = suite.clone() {
-                    return Box::pin(crate::stage::conformance::run(suite));
-                }
-                let store = workloads::store::run_host(setting.clone(), host);
-                match users.clone() {
-                    // The store's own clients would take much of a long trial's CPU time.
-                    Some(users) if users.config.has_cloud() => workloads::cluster::run_host(users, host),
-                    Some(users) => Box::pin(run_client_host(store, users, host, api_servers.clone())),
-                    None => Box::pin(store),
-                }
-            };
-            self.world.start(*id, process);
-        }
+        let now_ns = self.world.now_ns().next_multiple_of(SECOND);
+        let phases = self.phases.get();
+        self.phases.set(Phases {
+            healed_ns: phases.healed_ns.min(now_ns),
+            ended_ns: now_ns + LAST_PROBES_NS,
+            ..phases
+        });
     }
 
     /// Begins and ends faults on time.
@@ -471,11 +467,10 @@ impl Stage {
     /// Samples members and nodes ten times per simulated second, and ends each second with a checkpoint of the log.
     /// Also samples before each compaction, so that no revision is lost before it was seen.
     async fn sample_periodically(self: Arc<Self>, mut swerve: Option<Swerve>) {
-        // An application decides itself when its trial ends, and no guarantee of the orchestrator is judged.
-        let is_judged = self.application.is_none();
-        let ended_ns = if is_judged { workloads::store::timeline(&self.config).ended_ns } else { Ns::MAX };
         // `collect` takes the last sample, when everything else is over.
-        for at_ns in (1..).map(|index| index * record::SAMPLE_NS).take_while(|at_ns| *at_ns < ended_ns) {
+        for at_ns in
+            (1..).map(|index| index * record::SAMPLE_NS).take_while(|at_ns| *at_ns < self.phases.get().ended_ns)
+        {
             while self.world.now_ns() < at_ns {
                 tokio::select! {
                     biased;
@@ -484,20 +479,16 @@ impl Stage {
                 }
             }
             self.sample_members();
-            if is_judged {
-                self.nodes.sample_rules(&self.world);
-            }
+            self.nodes.sample_rules(&self.world);
             let is_due =
                 |swerve: &mut Swerve| self.origin_ns.get().is_some_and(|origin_ns| at_ns >= origin_ns + swerve.at_ns);
             if let Some(swerve) = swerve.take_if(is_due) {
                 self::swerve(swerve.way).await;
             }
             if at_ns.is_multiple_of(SECOND) {
-                if is_judged {
-                    self.count_requests();
-                    self.audit(at_ns);
-                    self.sample_alarms(at_ns);
-                }
+                self.count_requests();
+                self.audit(at_ns);
+                self.sample_alarms(at_ns);
                 self.run_periodic_tasks(at_ns);
                 self.sample_files();
                 self.checkpoint();
@@ -533,20 +524,20 @@ impl Stage {
         }
     }
 
-    /// Builds the outcome when the trial is over.
-    fn collect(&self, trial: &Trial) -> (Outcome, Archives) {
+    /// Returns the history that the checkers judge.
+    fn collect(&self, trial: &Trial) -> (Record, Archives) {
         self.sample_members();
         self.checkpoint();
         let end = self.end_state();
-        let RecordedHistory { mut operations, watches, writes, calls, tests, exchanges, probes } =
+        let RecordedHistory { mut operations, watches, writes, calls, tests, exchanges, mut probes } =
             self.recorder.finish();
+        // During the installation of an application, the probes only set themselves up.
+        probes.retain(|attempt| self.origin_ns.get().is_some_and(|origin_ns| attempt.from_ns >= *origin_ns));
         let membership = lock(&self.administrator).history.clone();
         operations.iter_mut().for_each(|operation| name_host(&membership, &mut operation.outcome));
-        let seen = lock(&self.observer).close();
-        let storm = std::mem::replace(&mut *lock(&self.storm), Storm::over());
+        let seen = lock(&self.observer).take_judged();
         let rules = std::mem::take(&mut *lock(&self.nodes.rules));
         let record = Record {
-            strikes: storm.into_strikes(self.world.now_ns()),
             operations,
             watches,
             cluster: ClusterHistory {
@@ -574,22 +565,46 @@ impl Stage {
                     .as_ref()
                     .map(|it| ApplicationHistory { ready_ns: self.origin_ns(), ..it.finish() }),
                 writers: seen.writers,
+                last_writes: seen.last_writes,
                 ..ClusterHistory::default()
             },
             membership,
             knobs: rt::knobs::extremes(),
             marks: seen.marks,
-            healed_ns: self.world.now_ns().min(self.origin_ns() + self.config.faults_ns),
+            healed_ns: self.phases.get().healed_ns,
             ended_ns: self.world.now_ns(),
+            ..empty_record(trial)
+        };
+        (record, seen.archives)
+    }
+
+    /// Ends the log and the faults, and completes the record.
+    fn close(&self, record: Record) -> Outcome {
+        let seen = lock(&self.observer).close();
+        let storm = std::mem::replace(&mut *lock(&self.storm), Storm::over());
+        let record = Record {
+            strikes: storm.into_strikes(record.ended_ns),
             log_hash: seen.log_hash,
             checkpoints: seen.checkpoints,
             panics: self.world.panics().iter().map(panic_record).collect(),
-            ..empty_record(trial)
+            ..record
         };
         let network_events = self.world.stats().network.events;
         let cost = Cost { cpu_ns: thread_cpu_ns(), network_events, profile: self.world.profile() };
-        (Outcome { record, log: seen.log, cost }, seen.archives)
+        Outcome { record, log: seen.log, cost }
     }
+}
+
+/// Returns the times at which something begins or ends in a trial, in order. There are none if a fault waits for an
+/// event, which may come at any time.
+fn steps_ns(trial: &Trial) -> impl Iterator<Item = Ns> {
+    let Trial { config, schedule, .. } = trial;
+    let faults = schedule.faults.iter().flat_map(|it| [it.when.earliest(), it.when.earliest() + it.for_ns]);
+    let changes = config.application.iter().flat_map(|it| &it.changes).map(|it| it.at_ns);
+    let phases = [0, config.faults_ns, config.faults_ns + config.calm_ns];
+    let is_timed = schedule.faults.iter().all(|it| matches!(it.when, faults::Trigger::At(_)));
+    let all = faults.chain(changes).chain(phases).filter(|at_ns| is_timed && *at_ns < faults::FOREVER_NS);
+    std::collections::BTreeSet::from_iter(all).into_iter()
 }
 
 pub(crate) type Process = BoxFuture<'static, ()>;

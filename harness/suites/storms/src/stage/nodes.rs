@@ -20,14 +20,13 @@ use crate::trial::Trial;
 use faults::{ContainerFault, Kind, Ns};
 use hollow::{Fault, HollowFaults, RuntimeTrouble, StandardPrograms};
 use mark::sometimes;
-use proxy::{ProxyConfig, ProxyView};
+use proxy::ProxyView;
 use record::{Cached, ClusterEvent, Config, EndState, Habit, Place, Places};
 use roles::{Access, Agent, AgentConfig, ControlConfig};
 use rt::lock;
 use simcluster::{API_PORT, DATA_DIR, node_address};
 use simulator::{Exit, HostId, World};
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -43,7 +42,7 @@ pub(crate) const CROWD_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 2, 1));
 
 const FLOOD_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 2, 2));
 const MEMORY_DIR: &str = "/run/seaworthy";
-const DOMAIN: &str = "cluster.local";
+pub(super) const DOMAIN: &str = "cluster.local";
 
 /// The nodes of a trial. There are none if it tests only a store.
 pub(crate) struct Nodes {
@@ -60,9 +59,9 @@ pub(crate) struct Nodes {
     /// The files of the nodes, in trials whose pods read configuration, or fill the memory or a disk.
     pub(crate) files: Option<Arc<Files>>,
     /// The running agent of each node, once it has started.
-    agents: Vec<Mutex<Option<Arc<Agent>>>>,
+    pub(super) agents: Vec<Mutex<Option<Arc<Agent>>>>,
     /// The injected container faults of each node.
-    faults: Vec<HollowFaults>,
+    pub(super) faults: Vec<HollowFaults>,
     /// The UIDs of the pods that a fault makes hang, by node.
     pub(crate) hung: Mutex<BTreeMap<u32, Vec<String>>>,
     /// Times at which nodes join the cluster.
@@ -112,7 +111,7 @@ impl Nodes {
         Self {
             crowd,
             flood,
-            disks: has(Habit::Disks).then(|| Disks::new(world, config.faults_ns, None)),
+            disks: (has(Habit::Disks) || has(Habit::Stranded)).then(|| Disks::new(world, config.faults_ns, None)),
             cloud: config.cluster.as_ref().filter(|_| has(Habit::Cloud)).map(|it| Cloud::new(world, it.zones, seed)),
             files,
             shutdowns: ids.iter().filter(|_| shuts_down).map(|_| Arc::default()).collect(),
@@ -284,7 +283,7 @@ impl Stage {
         config.runtime.keeps_unreachable_nodes = self.nodes.ids.len() > routes::MAX_PROBING_NODES;
         config.memory_dir = (self.nodes.ids.len() <= routes::MAX_PROBING_NODES).then(|| MEMORY_DIR.to_owned());
         let shutdown = self.nodes.shutdowns.get(node as usize).cloned();
-        config.serves_ingresses = self.nodes.serve_ingresses;
+        config.serves_ingresses |= self.nodes.serve_ingresses;
         let start = async {
             rt::fs::create_dir_all(MEMORY_DIR, 0o700).await?;
             let logind = match shutdown {
@@ -444,23 +443,3 @@ const QUEUE_SAMPLE_INTERVAL_S: usize = 5;
 
 /// Interval at which a flapping container changes between ready and unready.
 const FLAP_INTERVAL: Duration = Duration::from_secs(7);
-
-/// Runs everything on a client host in an orchestrator trial: store clients, users, Service callers, and the proxy for
-/// the callers' connections.
-pub(crate) async fn run_client_host(
-    store: impl Future<Output = ()> + Send + 'static,
-    users: cluster::Setting,
-    host: u32,
-    api_servers: Vec<String>,
-) {
-    let avoids_unreachable = users.nodes.len() <= routes::MAX_PROBING_NODES;
-    let config = ProxyConfig { avoids_unreachable, ..ProxyConfig::new("", DOMAIN) };
-    let servers = client::Servers::new(api_servers);
-    let api = client::Client::with_servers(client::ClientConfig::new(Vec::new(), "kube-proxy"), &servers);
-    let _proxy = rt::task::spawn("proxy", proxy::run(config, api)).abort_on_drop();
-    let store = rt::task::spawn("store-clients", store).abort_on_drop();
-    let _probe = (host == 0).then(|| rt::task::spawn("probe", cluster::probe_service(users.clone())).abort_on_drop());
-    cluster::run_host(users, host).await;
-    // The trial records panics.
-    let _ = store.await;
-}

@@ -179,6 +179,7 @@ pub const LAYERS: &[Layer] = &[
             "faults",
             "record",
             "storms",
+            "workloads",
             "reports",
         ],
     },
@@ -191,6 +192,7 @@ pub const LAYERS: &[Layer] = &[
     Layer {
         folder: "harness/suites/storms",
         may_use: &[
+            "telemetry",
             "mark",
             "remedy",
             "rt",

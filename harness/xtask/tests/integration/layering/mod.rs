@@ -13,6 +13,7 @@ pub mod manifests;
 mod modules;
 mod quiet;
 pub mod sources;
+mod tables;
 mod width;
 
 use crate::root;

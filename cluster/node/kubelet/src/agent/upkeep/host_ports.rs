@@ -10,9 +10,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 impl UpkeepLoop {
     /// Checks the host ports forever.
-    pub(super) async fn keep_host_ports(self, attempts: client::Attempts) {
+    pub(super) async fn keep_host_ports(self, failures: telemetry::Failures) {
+        let attempts = failures.attempts("restore the host ports of pods");
         loop {
-            rt::time::sleep(CHECK_INTERVAL).await;
+            failures.jobs().pause("check host ports", CHECK_INTERVAL).await;
             let forwarded = self.forwarded();
             attempts.record(&if forwarded.is_empty() {
                 Ok(())

@@ -30,7 +30,7 @@ impl UpkeepLoop {
     /// Removes unused images that are too old, and others if their disk is nearly full.
     pub(super) async fn clean_images(&self, memory: &mut Memory) {
         let now = self.clock.now().monotonic;
-        if !is_due(&mut memory.images_cleaned, CLEAN_PERIOD, now) {
+        if !is_due(&mut memory.images_cleaned, rt::knobs::timer("image cleanup", CLEAN_PERIOD), now) {
             return;
         }
         let Some(mut unused) = self.unused_images(memory).await else { return };

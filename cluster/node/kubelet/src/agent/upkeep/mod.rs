@@ -88,13 +88,13 @@ fn is_due(last: &mut Option<Duration>, period: Duration, now: Duration) -> bool 
 impl UpkeepLoop {
     /// Starts the tasks.
     pub(super) fn start(self, failures: &telemetry::Failures) -> Vec<AbortOnDrop<()>> {
-        let host_ports = self.clone().keep_host_ports(failures.attempts("restore the host ports of pods"));
+        let host_ports = self.clone().keep_host_ports(failures.clone());
         let mut tasks = vec![rt::task::spawn("kubelet-host-ports", host_ports).abort_on_drop()];
         if !self.config.upkeep.shutdown.is_empty() {
             let waiting = self.clone().await_shutdown();
             tasks.push(rt::task::spawn("kubelet-shutdown", waiting).abort_on_drop());
         }
-        tasks.push(rt::task::spawn("kubelet-upkeep", self.run()).abort_on_drop());
+        tasks.push(rt::task::spawn("kubelet-upkeep", self.run(failures.jobs().clone())).abort_on_drop());
         tasks
     }
 
@@ -112,7 +112,7 @@ impl UpkeepLoop {
     }
 
     /// Runs the rounds forever.
-    async fn run(self) {
+    async fn run(self, jobs: telemetry::Jobs) {
         let mut memory = Memory::default();
         loop {
             if self.shared.lock().synced {
@@ -133,7 +133,7 @@ impl UpkeepLoop {
                     continue;
                 }
             }
-            rt::time::sleep(PERIOD).await;
+            jobs.pause("check pressure and remove garbage", PERIOD).await;
         }
     }
 

@@ -1,0 +1,84 @@
+//! Shows that a verdict can turn red: each fault that can last is put on all hosts of its role, as the last step.
+
+use crate::applications::folder;
+use faults::{Kind, Simulators, Target};
+use std::fs;
+
+/// Returns the scenario that a user would write from the output of `seatrial faults`, or `None` if the kind must end.
+fn scenario(kind: Kind, has_application: bool) -> Option<String> {
+    let example = record::example_step(kind);
+    if !example.contains("the fault never ends") || kind.row().simulators == Simulators::Neither {
+        return None;
+    }
+    let is_of_nodes = matches!(kind.example().what.target(), Target::Node(_) | Target::Nodes(_))
+        || matches!(kind, Kind::NodeCrashPoint | Kind::ProxyCrashPoint);
+    let target = match kind {
+        // These need servers on both sides.
+        Kind::PartitionBridge | Kind::ApiLag | Kind::LinkUnclog => "target = ['s1', 's2']",
+        _ if is_of_nodes => "target = 'nodes'",
+        _ => "target = 'servers'",
+    };
+    let step = example.lines().filter_map(|line| match line.split(' ').next()? {
+        "target" => Some(target),
+        "from" => Some("from = 'nodes'"),
+        "to" => Some("to = 's3'"),
+        "for" | "when" => None,
+        _ if line.contains("\"peers\"") => None,
+        _ => Some(line),
+    });
+    let manifests = if has_application { "manifests = ['web.yaml']\n" } else { "" };
+    Some(format!("{manifests}topology = {{ servers = 3, nodes = 3 }}\n{}\n", Vec::from_iter(step).join("\n")))
+}
+
+fn check(name: &str, cases: impl IntoIterator<Item = (Kind, bool)>) {
+    let folder = folder(name);
+    let mut wrong = String::new();
+    for (kind, has_application) in cases {
+        let text = scenario(kind, has_application).unwrap();
+        fs::write(folder.0.join("q.toml"), &text).unwrap();
+        let ended = folder.run(&["run", "--scenario", "q.toml", "--seed", "1"]);
+        // A step that never fires gives 14 too, and would prove nothing.
+        let is_red = matches!(ended.code, Some(11 | 14)) && !ended.out.contains("never fired");
+        let is_harmless = ended.code == Some(0) && kind.row().harmless.is_some();
+        if !is_red && !is_harmless {
+            wrong += &format!("{text}{ended:?}\n\n");
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong}");
+}
+
+fn lasting_kinds() -> impl Iterator<Item = Kind> {
+    Kind::TABLE.iter().copied().filter(|kind| scenario(*kind, false).is_some())
+}
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn a_sample_of_lasting_faults_turns_the_verdict_red() {
+    check(
+        "lasting-sample",
+        [(Kind::Scheduler, false), (Kind::Kill, true), (Kind::ImagePull, true), (Kind::DiskFull, false)],
+    );
+}
+
+#[test]
+#[ignore = "nightly: needs time"]
+fn every_lasting_fault_turns_the_verdict_red() {
+    check("lasting-alone", lasting_kinds().map(|kind| (kind, false)));
+}
+
+#[test]
+#[ignore = "nightly: needs time"]
+fn every_lasting_fault_turns_the_verdict_of_an_application_red() {
+    check("lasting-application", lasting_kinds().map(|kind| (kind, true)));
+}
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn the_lease_does_not_return_to_controllers_that_hang() {
+    let folder = folder("hung-controllers");
+    let steps = [10, 25, 48].map(|at| format!("{{ at = '{at}s', fault = 'controllers', target = 'controllers' }}"));
+    let head = "topology = { servers = 7, nodes = 1 }\ntime = { faults_seconds = 120, calm_seconds = 1 }";
+    fs::write(folder.0.join("q.toml"), format!("{head}\nsteps = [{}]", steps.join(","))).unwrap();
+    let ended = folder.run(&["run", "--scenario", "q.toml", "--seed", "1"]);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+}

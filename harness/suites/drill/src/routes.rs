@@ -1,0 +1,80 @@
+//! The ways in which the clients of a scenario call an application. Pure.
+
+use crate::application::Manifest;
+use crate::workload::{Model, Service};
+use serde_json::Value;
+
+/// A Service, or one path of an Ingress.
+#[derive(Clone, Debug)]
+pub(crate) struct Route {
+    /// The Service or Ingress, as verdicts show it.
+    pub name: String,
+    /// The number of the Service that responds. Its expectations apply.
+    pub service: usize,
+    pub url: Option<Url>,
+}
+
+/// The address of a request to an Ingress.
+#[derive(Clone, Debug)]
+pub(crate) struct Url {
+    pub host: String,
+    pub path: String,
+}
+
+/// Returns the routes of an application.
+pub(crate) fn all(model: &Model) -> Vec<Route> {
+    let called = model.services.iter().enumerate().filter(|(_, service)| is_called(model, service));
+    let mut routes: Vec<_> =
+        called.map(|(service, it)| Route { name: it.subject.to_string(), service, url: None }).collect();
+    for ingress in model.application.objects.iter().filter(|it| it.kind() == "Ingress") {
+        for (backend, url) in urls(ingress) {
+            let is_backend = |it: &Service| {
+                backend["service"]["name"] == *it.subject.name
+                    && it.subject.namespace == ingress.namespace()
+                    && is_called(model, it)
+            };
+            let service = model.services.iter().position(is_backend);
+            routes.extend(service.map(|service| Route {
+                name: ingress.subject().to_string(),
+                service,
+                url: Some(url),
+            }));
+        }
+    }
+    routes
+}
+
+/// Returns a sentence about the Services and Ingresses without a route, if there are any.
+pub(crate) fn assumption(model: &Model) -> Option<String> {
+    let routes = all(model);
+    let objects = model.application.all().filter(|it| matches!(it.kind(), "Service" | "Ingress"));
+    let names = objects.map(|it| it.subject().to_string()).filter(|name| routes.iter().all(|it| it.name != *name));
+    let names = Vec::from_iter(std::collections::BTreeSet::from_iter(names)).join(", ");
+    (!names.is_empty()).then(|| format!("No requests are sent to {names}."))
+}
+
+/// Hollow containers speak only TCP, and leave the node's own ports to its Ingress controller. The clients of a local
+/// Service are on each node, and not in each zone.
+fn is_called(model: &Model, service: &Service) -> bool {
+    let spec = service.spec();
+    items(&spec["ports"]).any(|port| port["protocol"].as_str().is_none_or(|it| it == "TCP"))
+        && spec["internalTrafficPolicy"] != "Local"
+        && service.workloads.iter().all(|it| model.workloads[*it].pod.host_network != Some(true))
+}
+
+/// Returns each backend of an Ingress, with an address that leads to it.
+fn urls(ingress: &Manifest) -> impl Iterator<Item = (&Value, Url)> {
+    let url = |host: &Value, path: &Value| Url {
+        host: host.as_str().unwrap_or("*").replace('*', "any"),
+        path: path.as_str().filter(|it| !it.is_empty()).unwrap_or("/").to_owned(),
+    };
+    let spec = &ingress.object["spec"];
+    let of_rules = items(&spec["rules"]).flat_map(move |rule| {
+        items(&rule["http"]["paths"]).map(move |path| (&path["backend"], url(&rule["host"], &path["path"])))
+    });
+    of_rules.chain([(&spec["defaultBackend"], url(&spec["rules"][0]["host"], &Value::Null))])
+}
+
+fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
