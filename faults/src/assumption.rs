@@ -103,11 +103,13 @@ assumptions! {
     /// The cloud does what it is asked to.
     Cloud "cloud",
     /// The record has every change that a user requested. It lacks those of conformance tests, and those of an
-    /// application's steps and hooks.
+    /// application's steps, hooks and autoscalers.
     RecordedRequests "recorded requests",
     /// An application's pods start and stop within seconds, and become ready. It has no Job, since those never end.
     QuickPods "quick pods",
-    /// An application has no webhook that can refuse the cluster's own writes.
+    /// An application has no affinity between pods, and no hard topology spread, whose options the checker lacks.
+    PlainPlacement "plain placement",
+    /// An application has no webhook that can refuse any write, and its scenario does not fill the store.
     OpenAdmission "open admission",
     /// The nodes are called `n1`, `n2` and so on, and no step deletes one.
     NumberedNodes "numbered nodes",

@@ -157,11 +157,14 @@ kinds! {
         Draw::partition_majority, FaultAction::Partition { cut: Cut::Symmetric | Cut::Peers, .. },
     PartitionOneWay = 3: "partition-one-way", Link, Members, Both, Network, true, [Links],
         Draw::partition_one_way, FaultAction::Partition { cut: Cut::Outbound | Cut::Inbound, .. },
-    PartitionBridge = 4: "partition-bridge", Link, Members, Both, Network, false, [Links],
+    PartitionBridge = 4: "partition-bridge", Link, Members, Both, Network, false, [Links]
+        harmless "a majority stays connected",
         Draw::partition_bridge, FaultAction::Partition { cut: Cut::Bridge | Cut::Thread, .. },
-    LinkLoss = 5: "link-loss", Link, Members, OnlyA, Network, true, [LinkQuality],
+    LinkLoss = 5: "link-loss", Link, Members, OnlyA, Network, true, [LinkQuality]
+        harmless "TCP repeats lost packets",
         Draw::link_loss, FaultAction::Loss { .. },
-    LinkDelay = 6: "link-delay", Link, Members, Both, Delay, true, [LinkQuality],
+    LinkDelay = 6: "link-delay", Link, Members, Both, Delay, true, [LinkQuality]
+        harmless "requests only take longer",
         Draw::link_delay, FaultAction::Delay { .. },
     LinkHold = 7: "link-hold", Link, Members, Both, Never, true, [Links],
         Draw::link_hold, FaultAction::Hold { .. },
@@ -171,11 +174,14 @@ kinds! {
         Draw::power_loss, FaultAction::PowerLoss { .. },
     Pause = 10: "pause", Process, Members, Both, Signals, false, [NoPause],
         Draw::pause, FaultAction::Pause { .. },
-    ClockOffset = 11: "clock-offset", Clock, Members, Both, Clock, false, [Clocks],
+    ClockOffset = 11: "clock-offset", Clock, Members, Both, Clock, false, [Clocks]
+        harmless "no timeout reads the wall clock",
         Draw::clock_offset, FaultAction::ClockOffset { .. },
-    ClockDrift = 12: "clock-drift", Clock, Members, Both, Never, false, [Clocks ClockRates],
+    ClockDrift = 12: "clock-drift", Clock, Members, Both, Never, false, [Clocks ClockRates]
+        harmless "timers only fire sooner",
         Draw::clock_drift, FaultAction::ClockDrift { .. },
-    ClockSteps = 13: "clock-steps", Clock, Members, Both, Clock, false, [Clocks],
+    ClockSteps = 13: "clock-steps", Clock, Members, Both, Clock, false, [Clocks]
+        harmless "no timeout reads the wall clock",
         Draw::clock_steps, FaultAction::ClockSteps { .. },
     ClockFreeze = 14: "clock-freeze", Clock, Members, Both, Never, false, [Clocks ClockRates],
         Draw::clock_freeze, FaultAction::ClockFreeze { .. },
@@ -198,7 +204,8 @@ kinds! {
         Draw::link_unclog, FaultAction::Clog { .. },
     RollingUpgrade = 42: "rolling-upgrade", Process, Members, Both, Never, false, [Versions],
         Draw::rolling_upgrade, FaultAction::Replace { .. },
-    LinkRate = 43: "link-rate", Link, Members, OnlyA, Never, true, [LinkQuality],
+    LinkRate = 43: "link-rate", Link, Members, OnlyA, Never, true, [LinkQuality]
+        harmless "an idle cluster needs less bandwidth",
         Draw::link_rate, FaultAction::Rate { .. },
     ClockJump = 46: "clock-jump", Clock, Members, Both, Never, false, [Clocks ClockRates],
         Draw::clock_jump, FaultAction::ClockJump { .. },
@@ -216,7 +223,8 @@ kinds! {
         Draw::node_power_loss, FaultAction::PowerLoss { .. },
     NodePause = 22: "node-pause", Process, Nodes, OnlyA, Signals, false, [NoPause],
         Draw::node_pause, FaultAction::Pause { .. },
-    NodeClock = 23: "node-clock", Clock, Nodes, OnlyA, Clock, false, [Clocks],
+    NodeClock = 23: "node-clock", Clock, Nodes, OnlyA, Clock, false, [Clocks]
+        harmless "no timeout reads the wall clock",
         Draw::node_clock,
         FaultAction::ClockOffset { .. } | FaultAction::ClockDrift { .. } | FaultAction::ClockSteps { .. }
             | FaultAction::ClockJump { .. },
@@ -233,7 +241,8 @@ kinds! {
     ContainerSick = 28: "container-sick", Container, Nodes, OnlyA, Never, false, [ContainerHealth],
         Draw::container_sick,
         FaultAction::Containers { fault: ContainerFault::Hang | ContainerFault::Unready | ContainerFault::Flap, .. },
-    ContainerSlow = 29: "container-slow", Container, Nodes, OnlyA, Never, false, [ContainerHealth],
+    ContainerSlow = 29: "container-slow", Container, Nodes, OnlyA, Never, false, [ContainerHealth]
+        harmless "requests only take longer",
         Draw::container_slow,
         FaultAction::Containers { fault: ContainerFault::IgnoreTerm | ContainerFault::Slow(_), .. },
     Reset = 30: "reset", Api, Nodes, OnlyA, Never, false, [Connections],
@@ -249,13 +258,15 @@ kinds! {
     /// A kill at a [`Trigger::Effect`](crate::Trigger::Effect).
     CrashPoint = 34: "crash-point", Process, Nodes, OnlyA, Never, false, [Processes WholeSteps],
         Draw::crash_point, FaultAction::Kill { .. },
-    EventsWithheld = 40: "events-withheld", Api, Nodes, OnlyA, Never, false, [Connections],
+    EventsWithheld = 40: "events-withheld", Api, Nodes, OnlyA, Never, false, [Connections]
+        harmless "a client leaves a silent connection",
         Draw::events_withheld, FaultAction::Withhold { .. },
     CredentialsExpired = 41: "credentials-expired", Api, Nodes, OnlyA, Never, false, [Credentials],
         Draw::credentials_expired, FaultAction::Expire { .. },
     ImagePull = 44: "image-pull", Container, Nodes, OnlyA, Never, false, [Registry],
         Draw::image_pull, FaultAction::Containers { fault: ContainerFault::NoPulls, .. },
-    ApiOverload = 49: "api-overload", Api, Nodes, OnlyA, Never, false, [NoLoad],
+    ApiOverload = 49: "api-overload", Api, Nodes, OnlyA, Never, false, [NoLoad]
+        harmless "fair queues keep serving other users",
         Draw::api_overload, FaultAction::Flood { .. },
     ContainerRuntime = 45: "container-runtime", Container, Nodes, OnlyA, Runtime, false, [Runtime],
         Draw::container_runtime,
@@ -315,12 +326,14 @@ kinds! {
         FaultAction::Slow { component: Component::Informer(_), .. }
             | FaultAction::Hang { component: Component::Informer(_), .. },
     /// Delayed events of Jobs, StatefulSets, DaemonSets, claims or quotas.
-    WorkloadLag = 70: "workload-lag", Api, Nodes, OnlyA, Never, false, [Caches],
+    WorkloadLag = 70: "workload-lag", Api, Nodes, OnlyA, Never, false, [Caches]
+        harmless "controllers only act later",
         Draw::workload_lag,
         FaultAction::Slow { component: Component::Informer(_), .. }
             | FaultAction::Hang { component: Component::Informer(_), .. },
     /// Several caches of the control plane lag at once, each by a different amount.
-    CacheSkew = 71: "cache-skew", Api, Nodes, OnlyA, Never, false, [Caches],
+    CacheSkew = 71: "cache-skew", Api, Nodes, OnlyA, Never, false, [Caches]
+        harmless "controllers only act later",
         Draw::cache_skew, FaultAction::Slow { component: Component::Informer(_), .. },
     DiskWipe = 72: "disk-wipe", Disk, Members, Both, Signals, false, [Membership],
         Draw::disk_wipe, FaultAction::Membership { fault: MembershipFault::Wipe, .. },
@@ -383,12 +396,15 @@ kinds! {
         FaultAction::Partition { cut: Cut::Symmetric, .. } | FaultAction::Pause { .. } | FaultAction::PowerLoss { .. }
             | FaultAction::Kill { .. },
     /// Only the [matrix](crate::matrix) and scenario files have it.
-    WebhookHang = 78: "webhook-hang", Api, Nodes, OnlyA, Never, false, [Webhooks],
+    WebhookHang = 78: "webhook-hang", Api, Nodes, OnlyA, Never, false, [Webhooks]
+        harmless "writes go on after its timeout",
         |_| {}, FaultAction::Webhook { .. },
-    CpuSlow = 79: "cpu-slow", Process, Nodes, OnlyA, Never, false, [Cpu],
+    CpuSlow = 79: "cpu-slow", Process, Nodes, OnlyA, Never, false, [Cpu]
+        harmless "an idle cluster has the time",
         Draw::cpu_slow, FaultAction::SlowCpu { .. },
     /// Many nodes lose their connections to the servers at once, again and again.
-    ReconnectStorm = 80: "reconnect-storm", Api, Nodes, OnlyA, Never, false, [Connections NoLoad],
+    ReconnectStorm = 80: "reconnect-storm", Api, Nodes, OnlyA, Never, false, [Connections NoLoad]
+        harmless "watches resume",
         Draw::reconnect_storm, FaultAction::Reconnect { .. },
     /// A planned shutdown of a node. Only scenario files have it.
     NodeShutdown = 81: "node-shutdown", Host, Nodes, OnlyA, Never, false, [NoShutdown],

@@ -252,12 +252,18 @@ impl Elector {
     async fn acquire_inner(&mut self) -> HeldLease {
         let takeover = self.config.takeover.clone();
         let unchanging = Live::default();
+        // A leader's own report ends with its term, and the next one takes a while to notice the same stall.
+        let leaders = self.client.failures().attempts(format!("find a server that runs {} in time", self.config.name));
+        let leaders = leaders.with_patience(Duration::ZERO);
         loop {
             let changed = takeover.as_ref().unwrap_or(&unchanging).changed();
             self.refresh();
             let attempt = self.try_acquire().await;
             let has_failed = attempt.is_err();
             self.attempts.record(&attempt);
+            let stalled_terms = self.observed.lease.as_ref().map_or(0, resignation::stalled_terms);
+            leaders
+                .record_for("", (stalled_terms > 1).then_some("its leaders keep resigning; check their load and logs"));
             match attempt {
                 Ok(Some(held)) => {
                     (self.config.sole, self.host) = (false, None);

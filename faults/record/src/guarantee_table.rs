@@ -274,7 +274,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// allow. It is preempted only for a higher priority, and rejected only by a node that does not match it or lacks
     /// capacity. It stays nominated only while preemption can help it.
     C70 "placement" Scheduling Safety "Pods are bound and preempted as their rules allow."
-        => Cluster(scheduling::c70_placement::check) assumes [NoRestore RecordedRequests];
+        => Cluster(scheduling::c70_placement::check)
+        assumes [NoRestore RecordedRequests PlainPlacement];
     /// A Job respects its parallelism, completions and backoff limit, including restarts of containers. It finishes
     /// only for a reason, and only after its pods have terminated.
     C71 "Job limits" Workloads Safety "A Job respects its limits, and finishes for a reason."
@@ -447,9 +448,11 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C118 "overload recovery" Api Liveness(RECOVERY_NS) "An overload ends with its cause."
         => Cluster(overload::recovers) assumes [OneFault Webhooks NoRestore OpenAdmission NumberedNodes];
     /// If a lasting fault fails a probe for {bound}, or takes one of three servers or a link between them for as long,
-    /// `status` names the server, node or webhook at fault.
+    /// `status` names the server, node or webhook at fault. Without `--failover fast`, the time to detect a lost node
+    /// is added for faults of nodes and of their links.
     C119 "alarms" Api Liveness(ALARM_NS) "A lasting fault is named by `status`."
-        => Cluster(alarms::name_faults) assumes [OneFault NoRestore OpenAdmission NumberedNodes];
+        => Cluster(alarms::name_faults)
+        assumes [OneFault NoRestore OpenAdmission NumberedNodes ContainerHealth];
     /// No server reports a problem under mild faults, or later than {bound} after the last fault.
     C120 "no false alarms" Api Liveness(CONVERGE_NS) "Alarms are raised only for faults, and end with them."
         => Cluster(alarms::are_founded) assumes [NoRestore OpenAdmission NumberedNodes];

@@ -189,8 +189,12 @@ impl Record {
 
     /// Returns an assumption of a guarantee that this trial breaks as a whole, so that it cannot be judged.
     pub fn broken_assumption(&self, guarantee: Guarantee) -> Option<Assumption> {
+        let Size { objects, object_bytes, quota_megabytes, .. } = self.config.size();
+        let is_full =
+            quota_megabytes.is_some_and(|it| u64::from(objects) * u64::from(object_bytes) >= u64::from(it) << 20);
         let is_broken = |assumption: &Assumption| {
-            (*assumption == Assumption::NoRestore && !self.membership.restores.is_empty())
+            (*assumption == Assumption::OpenAdmission && is_full && self.config.application.is_some())
+                || (*assumption == Assumption::NoRestore && !self.membership.restores.is_empty())
                 || (*assumption == Assumption::RecordedRequests && self.config.tests.is_some())
                 || self.cluster.application.as_ref().is_some_and(|it| it.breaks.contains(assumption))
         };
@@ -213,6 +217,10 @@ impl Record {
             }
             // Load excuses nothing.
             Kind::ApiOverload => Vec::new(),
+            // If half of the members are cut off, so are the others.
+            _ if 2 * strike.members.len() >= self.config.members as usize => {
+                strike.severed.iter().flat_map(|(from, to)| [*from, *to]).chain(strike.members.clone()).collect()
+            }
             _ => strike.members.clone(),
         };
         frozen.flat_map(affected).collect()

@@ -138,7 +138,7 @@ fn fault_actions_match_their_kinds() {
                 (Cut::Peers, Target::Leader) => {
                     matches!(fault.kind, Kind::PartitionPrimaries | Kind::PartitionOne)
                 }
-                (Cut::Ring, _) => false,
+                (Cut::Ring | Cut::Between(_), _) => false,
                 (Cut::ControlPlane, _) => fault.kind == Kind::NodePartition,
                 (Cut::Peers, _) => fault.kind == Kind::PartitionOne,
                 (Cut::Outbound | Cut::Inbound, _) => fault.kind == Kind::PartitionOneWay,

@@ -6,7 +6,7 @@ use crate::cluster::excuses::Excuses;
 use crate::findings::Findings;
 use faults::Work;
 use faults::aim::Host;
-use record::{Availability, Guarantee, Inspected, Inspection, Record, Unproven, UnprovenCause, Verdict};
+use record::{Availability, CONVERGE_NS, Guarantee, Inspected, Inspection, Record, Unproven, UnprovenCause, Verdict};
 
 /// Checks each inspected process that no fault touches, if a majority of the servers can work with it.
 pub(crate) fn inspection(record: &Record) -> Option<Verdict> {
@@ -18,6 +18,7 @@ pub(crate) fn inspection(record: &Record) -> Option<Verdict> {
         let periods = match inspection.role {
             Inspected::Server if frozen.contains(&inspection.number) => continue,
             Inspected::Server => excuses.able(Work::Watching, &[Host::Member(inspection.number)]),
+            Inspected::Node if excuses.stays_cut_off(inspection.number) => continue,
             Inspected::Node => excuses.able(Work::Reconciling, &[]),
         };
         if periods.iter().any(|(_, until_ns)| *until_ns >= record.ended_ns) {
@@ -50,14 +51,15 @@ pub(crate) fn unproven(record: &Record) -> Vec<Unproven> {
 }
 
 fn of_probe(record: &Record, Availability { probe, outages, excused }: &Availability) -> Option<Unproven> {
-    let is_out = outages.iter().any(|it| it.is_open);
+    let is_excused = excused.last().is_some_and(|(_, until_ns)| *until_ns >= record.ended_ns);
+    // Without a bound, a lucky last attempt proves nothing.
+    let is_out = outages.iter().any(|it| it.is_open || (is_excused && it.until_ns + CONVERGE_NS > record.ended_ns));
     if !is_out && has_succeeded_since_faults(record, *probe) {
         return None;
     }
     let mut attempts = record.cluster.probes.iter().rev().filter(|it| is_out && it.probe == *probe);
     let error = attempts.find_map(|it| it.result.clone().err());
     let obstacle = error.unwrap_or_else(|| "no attempt succeeded after the last fault began".to_owned());
-    let is_excused = excused.last().is_some_and(|(_, until_ns)| *until_ns >= record.ended_ns);
     Some(Unproven { subject: probe.name().to_owned(), obstacle, cause: cause(record, probe.guarantee(), is_excused) })
 }
 

@@ -21,6 +21,11 @@ const HEALTHY_CHECKS: u32 = 10;
 /// Annotation of the Lease with the number of stalled terms.
 const STALLED_TERMS: &str = "seaworthy.dev/stalled-terms";
 
+/// Returns the number of terms in a row that have ended in a stall.
+pub(super) fn stalled_terms(lease: &Lease) -> u32 {
+    lease.annotations().get(STALLED_TERMS).and_then(|count| count.parse().ok()).unwrap_or(0)
+}
+
 /// The results of the checks in one term.
 #[derive(Default)]
 pub(super) struct Checks {
@@ -39,8 +44,7 @@ impl Checks {
 
     /// Records the most checks that any loop has missed, and returns whether to resign. Updates the count in `lease`.
     pub(super) fn must_resign(&mut self, missed: u32, lease: &mut Lease) -> bool {
-        let stalled_terms = lease.annotations().get(STALLED_TERMS).and_then(|count| count.parse::<u32>().ok());
-        let doublings = stalled_terms.unwrap_or(0).min(MAX_DOUBLINGS);
+        let doublings = stalled_terms(lease).min(MAX_DOUBLINGS);
         self.passed = if missed == 0 { self.passed.saturating_add(1) } else { 0 };
         self.late = if self.passed >= MAX_LATE { 0 } else { self.late.saturating_add(u32::from(missed > 0)) };
         let is_slow = doublings == 0 && self.is_slow();

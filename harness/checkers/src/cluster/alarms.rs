@@ -6,8 +6,8 @@ use super::{World, availability, excuses};
 use crate::findings::Findings;
 use faults::aim::Host;
 use faults::{Ns, Work};
-use record::Assumption::{NoPause, NodeData, Power, Processes, Speed, Webhooks};
-use record::{ALARM_NS, Guarantee, Strike, Verdict};
+use record::Assumption::{ContainerHealth, NoPause, NodeData, Power, Processes, Speed, Webhooks};
+use record::{ALARM_NS, Guarantee, Observation, Strike, Verdict};
 
 /// Judges a fault that never ends, and beside which only nodes are lost, as in a cell of the matrix. Each second in
 /// which an alarm is due counts as a test.
@@ -21,9 +21,18 @@ pub(crate) fn name_faults(world: &World<'_>) -> Verdict {
     };
     // With no server to ask, `status` fails by itself.
     let stops = record.breaks(strike, &[Processes, Power, NoPause]);
-    if stops && strike.members.len() == record.config.members as usize {
+    let keeps_exiting = |server| {
+        let mut recent = record.observations.iter().rev().take_while(|it| it.at_ns() + ALARM_NS > record.ended_ns);
+        recent.any(|it| matches!(it, Observation::Process { member, up: false, .. } if *member == server))
+    };
+    let has_no_server =
+        (0..record.config.members).all(|it| strike.members.contains(&it) && (stops || keeps_exiting(it)));
+    if has_no_server || record.breaks(strike, &Guarantee::C119.assumed(ContainerHealth)) {
         return findings.verdict();
     }
+    // Servers learn of a faulty node from its heartbeats.
+    let awaits_nodes = !world.cluster.fast_failover && !faulty_nodes(world, strike).is_empty();
+    let detection_ns = if awaits_nodes { world.detection_ns() } else { 0 };
     let mut periods = Vec::new();
     if uses_up_tolerance(world, strike) {
         periods.push((strike.from_ns, record.ended_ns, "no further server may fail".to_owned(), true));
@@ -34,13 +43,13 @@ pub(crate) fn name_faults(world: &World<'_>) -> Verdict {
             .extend(probe.outages.iter().map(|it| (it.from_ns.max(strike.from_ns), it.until_ns, what.clone(), false)));
     }
     for (from_ns, until_ns, what, needs_witness) in periods {
-        let mut due = seconds(from_ns + ALARM_NS, until_ns);
+        let mut due = seconds(from_ns + detection_ns + ALARM_NS, until_ns);
         findings.tested(due.clone().count() as u64);
         let is_named = |at_ns: &Ns| is_named(world, strike, *at_ns, needs_witness);
         if let Some(at_ns) = due.find(|at_ns| !is_named(at_ns)) {
             findings.violated(at_ns, format!("{what} since {} s, but no alarm names the fault", from_ns / SECOND_NS));
         } else if let Some(named_ns) = seconds(from_ns, until_ns).find(is_named) {
-            findings.took(named_ns - from_ns);
+            findings.took((named_ns - from_ns).saturating_sub(detection_ns));
         }
     }
     findings.verdict()
@@ -86,17 +95,24 @@ fn uses_up_tolerance(world: &World<'_>, strike: &Strike) -> bool {
     world.record.config.members == 3 && strike.members.len() == 1 && (cuts || disables) && !only_slows
 }
 
+/// Returns the names of the nodes that a fault has hit, or has cut off from the servers.
+fn faulty_nodes(world: &World<'_>, strike: &Strike) -> Vec<String> {
+    let is_faulty = |node: &u32| strike.nodes.contains(node) || world.excuses.stays_cut_off(*node);
+    (0..world.cluster.nodes).filter(is_faulty).map(node_name).collect()
+}
+
 /// A faulty server names itself by any problem but that of a lost node. With `needs_witness` that is not enough,
 /// because nobody may be able to ask it.
 fn is_named(world: &World<'_>, strike: &Strike, at_ns: Ns, needs_witness: bool) -> bool {
     let mut culprits: Vec<String> = strike.members.iter().map(|member| format!("s{}", member + 1)).collect();
-    culprits.extend(strike.nodes.iter().copied().map(node_name));
+    let nodes = faulty_nodes(world, strike);
+    culprits.extend(nodes.clone());
     let is_webhook = world.record.breaks(strike, &[Webhooks]);
     let names = |member, problem: &String| {
         let mut words = problem.split(": ").take(1).flat_map(|action| action.split([' ', ',']));
         match (is_webhook, strike.members.contains(&member)) {
             (true, _) => words.any(|word| word == "webhook"),
-            (false, true) => !needs_witness && words.all(|word| word != "node"),
+            (false, true) => !needs_witness && (!nodes.is_empty() || words.all(|word| word != "node")),
             (false, false) => words.any(|word| culprits.iter().any(|culprit| culprit == word)),
         }
     };
@@ -118,6 +134,32 @@ mod tests {
         history.strike(Kind::Kill, 100, until_s).members = vec![0];
         history.record.cluster.alarms.push(Alarm { at_ns: seconds(at_s), member, problems: vec![problem.into()] });
         [name_faults, are_founded].map(|check| history.read(check).violations.len())
+    }
+
+    #[test]
+    fn lost_nodes_must_be_named_once_they_can_be_detected() {
+        let late = [(false, 175), (false, 185), (true, 135)].map(|(is_fast, at_s)| {
+            let mut history = ClusterHistoryBuilder::new();
+            history.record.config.cluster.as_mut().unwrap().fast_failover = is_fast;
+            history.strike(Kind::NodePowerLoss, 100, 600).nodes = vec![0, 1, 2];
+            let result = Err("no pod".to_owned());
+            let probe = record::Probe::Pod;
+            let cluster = &mut history.record.cluster;
+            cluster.probes.push(record::ProbeAttempt {
+                probe,
+                client: 0,
+                from_ns: seconds(100),
+                until_ns: seconds(590),
+                result,
+            });
+            cluster.alarms.push(Alarm {
+                at_ns: seconds(at_s),
+                member: 0,
+                problems: vec!["cannot use the node n1: x".into()],
+            });
+            history.read(name_faults).violations.len()
+        });
+        assert_eq!(late, [0, 1, 1]);
     }
 
     #[test]

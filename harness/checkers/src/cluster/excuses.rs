@@ -89,6 +89,16 @@ impl Excuses {
         gaps(self.able(Work::KeepingPace, &[]), self.ended_ns).iter().map(|it| overlap_ns(*it, within)).sum()
     }
 
+    /// Returns whether a node is still cut off from a part of every majority at the end.
+    pub(crate) fn stays_cut_off(&self, node: u32) -> bool {
+        let node = Host::Node(node);
+        let lasting = || self.injuries.iter().filter(|it| it.period.1 >= self.ended_ns);
+        let is_cut = |server: &Host| {
+            lasting().any(|it| it.severed.contains(&(node, *server)) || it.severed.contains(&(*server, node)))
+        };
+        self.majorities.iter().all(|(majority, _)| majority.iter().any(is_cut))
+    }
+
     /// Returns the periods in which one of these hosts could not do `work`, or could not reach another.
     fn harmed(&self, work: Work, hosts: &[Host]) -> impl Iterator<Item = Period> {
         let hits = move |injury: &&Injury| {

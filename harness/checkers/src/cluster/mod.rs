@@ -114,7 +114,11 @@ impl World<'_> {
 fn is_never_whole(record: &Record, excuses: &excuses::Excuses) -> bool {
     let ended_ns = record.ended_ns;
     let mut lasting = record.strikes.iter().filter(|it| it.is_frozen(ended_ns) && excuses::harms(record, it));
-    lasting.any(|strike| strike.members.is_empty() || excuses.excused_ns((ended_ns - 1, ended_ns)) > 0)
+    let mut nodes = 0..record.config.cluster.as_ref().map_or(0, |cluster| cluster.nodes);
+    nodes.any(|node| excuses.stays_cut_off(node))
+        || lasting.any(|strike| {
+            strike.members.is_empty() || !strike.nodes.is_empty() || excuses.excused_ns((ended_ns - 1, ended_ns)) > 0
+        })
 }
 
 /// Returns the times of users' writes. Those of the probes go on to the end, and concern only their own objects.

@@ -14,7 +14,8 @@ fn scenario(kind: Kind, has_application: bool) -> Option<String> {
         || matches!(kind, Kind::NodeCrashPoint | Kind::ProxyCrashPoint);
     let target = match kind {
         // These need servers on both sides.
-        Kind::PartitionBridge | Kind::ApiLag | Kind::LinkUnclog => "target = ['s1', 's2']",
+        Kind::PartitionBridge => "target = 's1'",
+        Kind::ApiLag | Kind::LinkUnclog => "target = ['s1', 's2']",
         _ if is_of_nodes => "target = 'nodes'",
         _ => "target = 'servers'",
     };
@@ -70,6 +71,17 @@ fn every_lasting_fault_turns_the_verdict_red() {
 #[ignore = "nightly: needs time"]
 fn every_lasting_fault_turns_the_verdict_of_an_application_red() {
     check("lasting-application", lasting_kinds().map(|kind| (kind, true)));
+}
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn a_cluster_that_a_step_has_broken_is_unproven_and_breaks_no_guarantee() {
+    let folder = folder("unproven");
+    for kind in [Kind::Controllers, Kind::PartitionOne, Kind::DiskError, Kind::ClockFreeze] {
+        fs::write(folder.0.join("q.toml"), scenario(kind, false).unwrap()).unwrap();
+        let ended = folder.run(&["run", "--scenario", "q.toml", "--seed", "1"]);
+        assert!(ended.code == Some(14) && ended.out.contains("did not work at the end"), "{kind:?}: {ended:?}");
+    }
 }
 
 #[test]

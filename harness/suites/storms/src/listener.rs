@@ -438,7 +438,7 @@ mod tests {
             world.start(host, move || Box::pin(process()));
             world.sleep_ns(1_000).await;
             assert!(!world.is_running(host));
-            rt::lock(&observer).close().archives.sights.all().len()
+            rt::lock(&observer).take_judged().archives.sights.all().len()
         });
         assert_eq!(seen, Ok(2), "the two effects before");
     }

@@ -540,18 +540,19 @@ mod tests {
             Observation::Process { at_ns: 12, member: 1, up: true },
         ];
         assert_eq!(observer.last_leader(), Some(1));
-        assert_eq!(observer.close().archives.observations.all(), expected);
+        assert_eq!(observer.take_judged().archives.observations.all(), expected);
     }
 
     #[test]
     fn events_after_the_end_are_ignored() {
         let mut observer = observer();
         observer.lead(1, 0, Lead::Leads { term: 1 });
+        observer.take_judged();
         let seen = observer.close();
         observer.process(2, 0, false);
         observer.mark(3, Some(0), "vote granted");
         assert_eq!(seen.log.as_deref(), Some("1 leads 0 1\n"));
-        assert!(observer.close().archives.observations.all().is_empty());
+        assert!(observer.take_judged().archives.observations.all().is_empty());
     }
 
     #[test]

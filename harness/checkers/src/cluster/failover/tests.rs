@@ -2,7 +2,7 @@ use super::*;
 use crate::cluster::facts::CONTROLLERS;
 use crate::cluster::history_builder::{ClusterHistoryBuilder, pod};
 use crate::history_builder::seconds;
-use faults::{Fault, Kind, Target, Trigger};
+use faults::{Fault, FaultAction, Kind, Target, Trigger};
 use record::{Guarantee, Routes};
 
 fn history() -> ClusterHistoryBuilder {

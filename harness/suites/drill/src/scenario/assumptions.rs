@@ -24,8 +24,14 @@ pub(super) fn broken(model: &Model, steps: &BTreeMap<u32, Operation>, is_complet
     };
     let deletes_node = steps.values().any(|it| matches!(it, Operation::Delete { path } if path.contains("/v1/nodes/")));
     let is_numbered = (1..).zip(&model.application.nodes).all(|(number, node)| node.name == format!("n{number}"));
+    let is_plain = |it: &Workload| {
+        it.pod.affinity.iter().all(|it| it.pod_affinity.is_none() && it.pod_anti_affinity.is_none())
+            && it.pod.topology_spread_constraints.iter().flatten().all(|it| it.when_unsatisfiable != "DoNotSchedule")
+    };
+    let changes_itself = has_kind(&["HorizontalPodAutoscaler"]) || model.application.all().any(crate::hooks::is_hook);
     let assumptions = [
-        (Assumption::RecordedRequests, steps.is_empty() && !model.application.all().any(crate::hooks::is_hook)),
+        (Assumption::PlainPlacement, model.workloads.iter().all(is_plain)),
+        (Assumption::RecordedRequests, steps.is_empty() && !changes_itself),
         (Assumption::QuickPods, is_complete && model.workloads.iter().all(is_quick) && !has_kind(&["CronJob"])),
         (Assumption::OpenAdmission, !has_kind(&WEBHOOKS)),
         (Assumption::NumberedNodes, is_numbered && !deletes_node),

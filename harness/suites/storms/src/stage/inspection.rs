@@ -213,8 +213,11 @@ impl Inspector<'_> {
             .map_err(|it| it.to_string())?
     }
 
-    /// Waits until each gauge has been at rest in some sample. Work in progress raises one for a moment, a leak for good.
+    /// Waits until each gauge has been at rest in some sample. Work raises one for a moment, and a leak for good.
     async fn await_rest(&self, host: Host) -> Result<(), String> {
+        // No job is overdue by a clock that stands still.
+        let timer = self.stage.world.spawn_on(self.stage.id(host), NAME, async { sleep(RETRY_DELAY).await });
+        let _ = timeout(ATTEMPT_TIMEOUT, timer).await.map_err(|_| "has timers that do not fire")?;
         let mut raised = self.raised(host);
         let sample = || {
             let now = self.raised(host);
