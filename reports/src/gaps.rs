@@ -1,4 +1,4 @@
-//! The reasons why trials that held prove less than they seem to: a fault that never fired, or missing evidence that the
+//! The reasons why trials that held prove less than they seem to: a fault that never fired, or no evidence that the
 //! cluster worked at the end. Each gives exit code 14, unless the scenario accepts it or a drawn fault explains it.
 
 use crate::Summary;

@@ -51,8 +51,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C11 "fencing" Controllers Safety "Writes of a deposed leader are rejected."
         => Cluster(controllers::c11_deposed_leaders_are_refused::check) assumes [NoRestore]
         marks ["write of a deposed leader refused"];
-    /// No two processes consider themselves leader at the same time. If a fault has broken an assumption in the minute
-    /// before, they may, and C11 makes that safe.
+    /// No two processes consider themselves leader at the same time. After a fault has broken an assumption, they
+    /// may for a while, and C11 makes that safe.
     C11B "leader election" Controllers Safety "No two connected processes both act as leader."
         => Cluster(controllers::c11b_one_believed_leader::check) assumes [ElectionTimers Heartbeats NoRestore];
     /// A transaction whose precondition fails never applies.
@@ -264,7 +264,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// Probes, postStart hooks, readiness gates and deadlines take effect.
     C68 "pod status" Nodes Liveness(CONVERGE_NS) "The status of a pod converges to its containers."
         => Cluster(nodes::c68_statuses_of_pods::check)
-        assumes [Health Quiet Clocks Disks NoPause NodeData NoRestore RecordedRequests QuickPods OpenAdmission NumberedNodes];
+        assumes [Health Quiet Clocks Disks NoPause NodeData NoRestore RecordedRequests QuickPods
+            OpenAdmission NumberedNodes];
     /// Init containers succeed first and once, restarts back off, and sidecars stop last. No container is stopped
     /// without a reason, and a fault of its runtime is not a reason.
     C69 "container order" Nodes Safety "Containers start in order, and are stopped for a reason."
@@ -306,7 +307,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// or without the change of a mutating one. A rule that was removed before the request rejects nothing.
     C77 "admission rules" Api Safety "A pod is admitted or rejected by the rules in force."
         => Cluster(apiserver::c77_admission_rules::check) assumes [NoRestore]
-        marks ["pod refused by the policy of its namespace" "write refused by a LimitRange" "request denied by a policy"];
+        marks ["pod refused by the policy of its namespace" "write refused by a LimitRange"
+            "request denied by a policy"];
     /// A node never grants resized pods more memory than it has, by their statuses. A deferred resize takes effect once
     /// there is room.
     C78 "resizes" Nodes Safety "A node grants the resizes that fit, and no others."

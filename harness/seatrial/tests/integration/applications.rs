@@ -150,7 +150,8 @@ fn an_unrelated_fault_does_not_excuse_pods_that_fit_nowhere() {
     fs::write(folder.0.join("large.yaml"), large.replace("replicas: 2", "replicas: 3")).unwrap();
     let ended = run(&folder, text);
     assert!(ended.code == Some(11) && ended.out.contains("web never gets all its new pods"), "{ended:?}");
-    assert_eq!(worst_seconds(&folder, "Service web: some requests fail"), 2);
+    // Of the 2 s, the first and last requests may happen to reach the healthy pod.
+    assert!(matches!(worst_seconds(&folder, "Service web: some requests fail"), 1 | 2));
 }
 
 #[test]

@@ -276,7 +276,7 @@ fn a_copy_from_before_an_upgrade_and_a_move_is_replaced() {
 #[test]
 fn verbose_adds_the_tables_without_colours_in_a_pipe() {
     let ended = Folder::quiet("verbose").run(&["run", "--scenario", "quiet.toml", "--seeds", "1", "--verbose"]);
-    assert!(ended.out.contains(" C1  | Reads and writes") && ended.out.contains("\nThe trial held"), "{ended:?}");
+    assert!(ended.out.contains(" C1   | Reads and writes") && ended.out.contains("\nThe trial held"), "{ended:?}");
     assert!(!ended.out.contains('\u{1b}'), "{ended:?}");
 }
 
@@ -518,7 +518,7 @@ fn with_lasting_strike(kind: &str, what: &str, faults_seconds: u32) -> Ended {
 #[test]
 fn a_lasting_strike_that_nothing_judges_is_code_14() {
     for (kind, what, seconds, cause) in [
-        ("kill", "Kill.target.Members = [0, 1, 2]", 85, "API writes was still open and unjudged"),
+        ("kill", "Kill.target.Members = [0, 1, 2]", 85, "no server is ready. End the fault (kill)"),
         ("controllers", "Hang = { target = 'Controllers', component = 'Controllers' }", 20, "not on long enough"),
     ] {
         let ended = with_lasting_strike(kind, what, seconds);

@@ -20,7 +20,7 @@
 //! | `judge` | runs against expectations |
 //! | `cluster` | the simulated cluster and its administrator |
 //! | `observer`, `causes`, `state`, `traffic`, `course` | measurements and their explanations |
-//! | `trials`, `input`, `workload`, `hooks` | what is run |
+//! | `trials`, `input`, `routes`, `workload`, `hooks` | what is run |
 //! | `application`, `settings`, `outcome` | plain data |
 //!
 //! **Invariant:** there are no import cycles (`the_drills_modules_import_one_way`).

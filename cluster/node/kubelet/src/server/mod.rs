@@ -197,10 +197,11 @@ impl Server {
                 after.await;
             }
         };
+        let idle_timeout = rt::knobs::timer("idle agent connection", IDLE_TIMEOUT);
         tokio::select! {
             biased;
             () = conversation => {}
-            () = activity.idle_for(rt::knobs::timer("idle agent connection", IDLE_TIMEOUT)) => mark::sometimes!("idle connection closed by the node agent"),
+            () = activity.idle_for(idle_timeout) => mark::sometimes!("idle connection closed by the node agent"),
         }
     }
 

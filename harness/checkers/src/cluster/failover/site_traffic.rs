@@ -204,7 +204,9 @@ mod tests {
             let pod = json!({"spec": {"nodeName": node_name(node)}, "status": status});
             history.agent(node, true).object("core/pods", name, None, pod).starts(node, name, SITE, name);
         }
-        history.injects(Kind::NodePowerLoss, what(Target::Node(1)), 30, 50).nodes = vec![1];
+        let what = what(Target::Node(1));
+        let kind = if matches!(what, FaultAction::Shutdown { .. }) { Kind::NodeShutdown } else { Kind::NodePowerLoss };
+        history.injects(kind, what, 30, 50).nodes = vec![1];
         for (at_s, answer) in [(5, Ok("a".to_owned())), (failed_s, Err("refused".to_owned()))] {
             let at_ns = at_s * SECOND_NS;
             history.record.cluster.calls.push(Call {

@@ -262,7 +262,7 @@ mod tests {
         let scenarios = vec![Scenario::of("store", &Summary::crashed(9), 1_500_000_000)];
         let report = Report { canary: Ok("C1 failed".into()), scenarios, exit: Exit::SAFETY, ..Report::new(7) };
         let page = report.triage(Path::new("night")).markdown();
-        assert!(page.lines().any(|it| it == "| store | 1 | 0 | 1 | 1.5 | 0 |"), "{page}");
+        assert!(page.lines().any(|it| it == "| store | 1 | 0 | 0 | 1 | 1.5 | 0 |"), "{page}");
         assert!(page.starts_with("## Night 7: failed (exit code 10)"), "{page}");
     }
 }

@@ -262,7 +262,8 @@ async fn create<T: Object>(api: &Client, object: &Value) -> Result<(), String> {
 
 fn service() -> Value {
     let ports = json!([{"port": 80, "targetPort": POD_PORT}]);
-    json!({"metadata": {"name": NAME}, "spec": {"selector": {NAME: ""}, "ports": ports, "internalTrafficPolicy": "Local"}})
+    let spec = json!({"selector": {NAME: ""}, "ports": ports, "internalTrafficPolicy": "Local"});
+    json!({"metadata": {"name": NAME}, "spec": spec})
 }
 
 /// Returns a pod that needs each part of an agent: it pulls its image, and is probed.

@@ -10,7 +10,8 @@ fn without_tests(text: &str) -> &str {
 fn names_a_fault(line: &str) -> bool {
     line.split(|it: char| !it.is_alphanumeric() && it != ':').any(|word| {
         let word = word.trim_start_matches("faults::").trim_start_matches("record::");
-        word.starts_with("Kind::") || word.starts_with("FaultAction")
+        word.strip_prefix("Kind::").is_some_and(|it| it.starts_with(char::is_uppercase))
+            || word.starts_with("FaultAction")
     })
 }
 
