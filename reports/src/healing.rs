@@ -70,7 +70,11 @@ impl Healing {
     /// Describes each kind of recovery with its median time, and its longest in parentheses.
     pub(crate) fn describe(&self) -> String {
         let describe = |(recovery, durations): (&Recovery, &BTreeMap<Ns, u64>)| {
-            Some(format!("{} ({})", recovered(*recovery, median(durations)?), seconds(*durations.keys().next_back()?)))
+            let median_ns = median(durations)?;
+            let longest = durations.keys().next_back().filter(|ns| **ns > median_ns);
+            Some(
+                recovered(*recovery, median_ns) + &longest.map(|ns| format!(" ({})", seconds(*ns))).unwrap_or_default(),
+            )
         };
         match (self.outages.is_empty(), self.unfinished) {
             (true, 0) => "no outage measured".to_owned(),

@@ -17,6 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Width and height of a screen, in characters.
 const COLUMNS: usize = 100;
 const LINES: usize = 40;
+/// Lines that a command prints below the verdict.
+const FOOTER_LINES: usize = 3;
 
 /// Width of the last column of a row.
 const TEXT_COLUMNS: usize = COLUMNS - 28;
@@ -116,7 +118,8 @@ impl Summary {
             paragraphs(&parts)
         };
         // To fit one screen, drops the guarantees' names first, and then the times to heal, which the report has too.
-        let mut forms = [(Naming::Titles, true), (Naming::Ids, true), (Naming::Ids, false)].into_iter().map(text);
+        let named = Some(text((Naming::Titles, true))).filter(|it| it.lines().count() + FOOTER_LINES <= LINES);
+        let mut forms = named.into_iter().chain([(Naming::Ids, true), (Naming::Ids, false)].into_iter().map(text));
         forms.find(|it| it.lines().count() <= LINES).unwrap_or_else(|| text((Naming::FailedIds, false)))
     }
 

@@ -178,7 +178,7 @@ fn a_run_that_held_shows_a_timeline_with_its_outages() {
     let html = Report { run: &run(), summary: &Summary::of(&trial, 7), previous: None }.page(&[], Some(&sample));
     let text = words(&html);
     let (verdict, timeline) = text.split_once("Timeline of seed 1").expect("a timeline");
-    assert!(verdict.contains("processes 1 new store leader after 2.0 s (2.0 s)"), "{verdict}");
+    assert!(verdict.contains("processes 1 new store leader after 2.0 s"), "{verdict}");
     assert!(timeline.contains("kill at 1.000 s: new store leader after 2.0 s"), "{timeline}");
 
     let (summary, trials) = twenty();

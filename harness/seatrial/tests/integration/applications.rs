@@ -130,11 +130,35 @@ fn a_policy_that_admits_only_pods_works_until_a_step_closes_it() {
 #[ignore = "needs time: a sweep"]
 fn an_application_that_never_heals_passes_only_if_the_file_accepts_that() {
     let folder = folder("unhealed");
-    let steps = "steps = [{ at = '1s', fault = 'container-sick', mode = 'unready', target = 'pod:app=web' }]";
+    let steps = "time.faults_seconds = 65
+        steps = [{ at = '1s', fault = 'container-sick', mode = 'unready', target = 'pod:app=web' }]";
     let ended = run(&folder, steps);
     assert!(ended.code == Some(14) && ended.out.contains("with 1 of 2 replicas ready"), "{ended:?}");
     let ended = run(&folder, &format!("{steps}\naccept = ['Deployment web']"));
     assert!(ended.code == Some(0) && ended.out.contains("The file accepts that"), "{ended:?}");
+}
+
+#[test]
+fn whatever_the_steps_leave_broken_is_unproven() {
+    let folder = folder("dead-ends");
+    let late = "{apiVersion: v1, kind: Service, metadata: {name: late}, spec: {selector: {a: b}, ports: [{port: 80}]}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: sound}, spec: {selector: {app: web}, ports: [{port: 80}]}}
+---
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed}, spec: {podSelector: {}}}
+---
+{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: typo},
+  spec: {defaultBackend: {service: {name: wbe, port: {number: 80}}}}}";
+    fs::write(folder.0.join("late.yaml"), late).unwrap();
+    let text = "expect = [{ service = 'web', max_outage_seconds = 600, max_failed_percent = 100 }]
+        steps = [
+          { at = '1s', apply = 'late.yaml' },
+          { at = '1s', patch = 'node/n1', with.spec.unschedulable = true },
+          { at = '9s', patch = 'node/n2', with.spec.taints = [{ key = 'repair', effect = 'NoSchedule' }] },
+        ]";
+    let ended = run(&folder, text);
+    let accept = r#"accept = ["Service web", "Service late", "Ingress typo", "new pods"]"#;
+    assert!(ended.code == Some(14) && ended.out.contains(accept), "{ended:?}");
 }
 
 #[test]

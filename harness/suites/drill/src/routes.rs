@@ -58,12 +58,18 @@ pub(crate) fn assumption(model: &Model) -> Option<String> {
 fn is_called(model: &Model, service: &Service) -> bool {
     let spec = service.spec();
     items(&spec["ports"]).any(|port| port["protocol"].as_str().is_none_or(|it| it == "TCP"))
+        && is_installed(model, &service.manifest)
         && spec["internalTrafficPolicy"] != "Local"
         && service.workloads.iter().all(|it| model.workloads[*it].pod.host_network != Some(true))
 }
 
+/// Returns whether an object exists before the first step, when the clients start.
+pub(crate) fn is_installed(model: &Model, manifest: &Manifest) -> bool {
+    model.application.objects.iter().any(|it| it.subject() == manifest.subject())
+}
+
 /// Returns each backend of an Ingress, with an address that leads to it.
-fn urls(ingress: &Manifest) -> impl Iterator<Item = (&Value, Url)> {
+pub(crate) fn urls(ingress: &Manifest) -> impl Iterator<Item = (&Value, Url)> {
     let url = |host: &Value, path: &Value| Url {
         host: host.as_str().unwrap_or("*").replace('*', "any"),
         path: path.as_str().filter(|it| !it.is_empty()).unwrap_or("/").to_owned(),

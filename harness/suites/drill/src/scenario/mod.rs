@@ -8,6 +8,7 @@
 
 mod assumptions;
 mod clients;
+mod dead_ends;
 mod requests;
 mod steps;
 mod tally;

@@ -51,8 +51,8 @@ pub(super) fn judge(
             degraded_ms(&callers) * MS_NS,
             failing.is_some() && !is_out,
         );
-        // A bound on the share says how many failures the user accepts.
-        let obstacle = failing.filter(|_| limits.max_failed_per_million.is_none());
+        // A bound on the share accepts some failures, but an open outage would exceed it in a longer trial.
+        let obstacle = failing.filter(|_| is_out || limits.max_failed_per_million.is_none());
         history.unproven.extend(obstacle.map(|obstacle| Unproven { subject: name.to_owned(), obstacle, cause }));
         history.requests.push(requests);
     }

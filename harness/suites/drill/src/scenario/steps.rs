@@ -49,7 +49,10 @@ impl Session {
                 Ok(())
             }
             Operation::Patch { path, patch } => self.send_patch(path, patch).await,
-            Operation::Delete { path } => admin.delete(path).await,
+            Operation::Delete { path } => {
+                lock(&self.state).applied.remove(path);
+                admin.delete(path).await
+            }
             Operation::DeletePods { target } => {
                 for pod in self.pods(target)? {
                     admin

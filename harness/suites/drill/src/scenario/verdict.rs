@@ -1,6 +1,6 @@
 //! Judges a scenario's run by the rules of drills, and returns its measurements for the record.
 
-use super::{Session, State, assumptions, requests, steps};
+use super::{Session, State, assumptions, dead_ends, requests, steps};
 use crate::causes::{self, Evidence};
 use crate::course::{Cause, Course, Defect, Run};
 use crate::judge::{self, Failure};
@@ -70,6 +70,9 @@ pub(super) fn history(session: &Session) -> ApplicationHistory {
         .measures
         .extend(measured.into_iter().flat_map(|subject| measures(model, &run, subject, is_called(subject))));
     requests::judge(model, &run, &callers, cause, &mut history);
+    let mut dead_ends = dead_ends::find(model, state.applied.values(), &view.caches);
+    dead_ends.retain(|new| history.unproven.iter().all(|it| it.subject != new.subject));
+    history.unproven.extend(dead_ends);
     history.counts.extend(model.subjects().zip(&run.courses).map(|(subject, course)| counts(subject, course)));
     history
 }

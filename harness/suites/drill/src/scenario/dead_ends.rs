@@ -1,0 +1,55 @@
+//! Finds what cannot work at the end of a trial, although no client or probe notices it. Pure.
+
+use crate::application::Manifest;
+use crate::routes;
+use crate::workload::Model;
+use api::ObjectExt;
+use api::core::v1::{Node, Service};
+use api::discovery::v1::EndpointSlice;
+use client::Caches;
+use record::{Probe, Unproven, UnprovenCause};
+
+pub(super) fn find<'a>(model: &Model, applied: impl Iterator<Item = &'a Manifest>, caches: &Caches) -> Vec<Unproven> {
+    let of_objects = applied.filter_map(|manifest| {
+        let problem = match manifest.kind() {
+            "Ingress" => missing_backend(manifest, caches),
+            "Service" if !routes::is_installed(model, manifest) => missing_endpoints(manifest, caches),
+            _ => None,
+        }?;
+        Some((manifest.subject().to_string(), format!("{} {problem}", manifest.subject())))
+    });
+    let of_nodes = are_all_nodes_closed(model, caches)
+        .then(|| (Probe::Pod.name().to_owned(), "the steps leave every node cordoned or tainted".to_owned()));
+    let unproven = |(subject, obstacle)| Unproven { subject, obstacle, cause: UnprovenCause::Application };
+    of_objects.chain(of_nodes).map(unproven).collect()
+}
+
+fn missing_backend(ingress: &Manifest, caches: &Caches) -> Option<String> {
+    let mut names = routes::urls(ingress).filter_map(|(backend, _)| backend["service"]["name"].as_str());
+    let name = names.find(|name| caches.get::<Service>(ingress.namespace(), name).is_none())?;
+    Some(format!("leads to Service {name}, which does not exist"))
+}
+
+fn missing_endpoints(manifest: &Manifest, caches: &Caches) -> Option<String> {
+    let service = caches.get::<Service>(manifest.namespace(), manifest.name())?;
+    service.spec.as_ref()?.selector.as_ref()?;
+    let slices = caches.all::<EndpointSlice>().filter(|slice| {
+        slice.namespace() == service.namespace()
+            && slice.labels().get("kubernetes.io/service-name").is_some_and(|it| it == service.name())
+    });
+    let mut conditions = slices.flat_map(|it| it.endpoints.iter().flatten()).filter_map(|it| it.conditions.as_ref());
+    conditions.all(|it| it.ready == Some(false)).then(|| "has no ready endpoint".to_owned())
+}
+
+/// The probe's pods tolerate what users do to nodes, so they start even if no other pod can.
+fn are_all_nodes_closed(model: &Model, caches: &Caches) -> bool {
+    model.application.nodes.iter().all(|initial| {
+        let spec = caches.get::<Node>("", &initial.name).and_then(|it| it.spec.as_ref());
+        spec.is_some_and(|spec| {
+            let mut added = spec.taints.iter().flatten().filter(|taint| {
+                !taint.key.starts_with("node.kubernetes.io/") && initial.taints.iter().all(|it| it.key != taint.key)
+            });
+            spec.unschedulable == Some(true) || added.any(|it| it.effect != "PreferNoSchedule")
+        })
+    })
+}
