@@ -47,6 +47,8 @@ pub struct Stall {
 }
 
 impl Watchdog {
+    /// The words that follow the name of a stalled loop in a Node's condition `Ready`.
+    pub const NO_PROGRESS: &str = "makes no progress";
     /// Begins to watch a loop. `name` stands for it in messages.
     pub fn watch(&self, name: &str) -> Progress {
         let watched = Arc::new(Mutex::new(Watched { name: name.to_owned(), unanswered: 0, waker: None }));

@@ -60,6 +60,8 @@ pub(super) struct Health {
     pub ready: Option<String>,
     /// True if its pods have been marked as not ready since it stopped being ready.
     pub pods_marked: bool,
+    /// Monotonic time since which its agent reports a stall while other nodes work.
+    pub stalled_since: Option<Duration>,
     /// True if the zone's rate limit has allowed tainting it for eviction.
     pub granted: bool,
     /// True if an Event has said that its pods are not evicted.
@@ -90,6 +92,7 @@ impl Health {
             ready: ready.map(|ready| ready.status.clone()),
             // The former leader marked the pods when the node stopped being ready.
             pods_marked: ready.is_some_and(|ready| ready.status == "False"),
+            stalled_since: None,
             granted: false,
             is_pause_reported: false,
             heartbeat: ready.and_then(|ready| ready.last_heartbeat_time.clone()),

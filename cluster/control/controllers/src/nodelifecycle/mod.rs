@@ -290,7 +290,15 @@ impl NodeLifecycle {
             Some(_) => overdue,
         };
         if !unready || health.pods_marked || self.is_blackout {
+            health.stalled_since = None;
             return;
+        }
+        // Agents that stall together report it one by one, and cannot mark their pods as ready again.
+        if self.config.keeps_endpoints && reports_stall(node) {
+            let since = *health.stalled_since.get_or_insert(now.monotonic);
+            if now.monotonic < since + health.grace(&self.config) * 2 / 5 {
+                return;
+            }
         }
         let here = caches.pods_on(node.name()).filter(|pod| pod::is_ready(pod));
         let before = plan.writes.len();
@@ -301,6 +309,11 @@ impl NodeLifecycle {
         // Once is enough if the kubelet is running: otherwise the two would overwrite each other forever.
         health.pods_marked = plan.writes.len() == before || health.ready.as_deref() == Some("False");
     }
+}
+
+fn reports_stall(node: &Node) -> bool {
+    let message = taint::condition(node, "Ready").and_then(|it| it.message.as_deref());
+    message.is_some_and(|it| it.contains(client::Watchdog::NO_PROGRESS))
 }
 
 /// Returns the pod with its condition Ready set to false.

@@ -269,6 +269,20 @@ fn a_node_that_reports_not_ready_is_not_tainted_as_unreachable() {
 }
 
 #[test]
+fn pods_of_a_stalled_agent_stay_ready_only_if_all_agents_stall() {
+    for (stalled, ready_pods) in [("a", 2), ("abc", 3)] {
+        let mut world = World::new(&[("z", "abc")]);
+        for name in stalled.chars().map(String::from) {
+            world.run(5);
+            let condition = NodeCondition { message: Some("a cache makes no progress".to_owned()), ..ready("False") };
+            world.fake.change::<Node>("", &name, |it| it.status.as_mut().unwrap().conditions = Some(vec![condition]));
+        }
+        world.run(30);
+        assert_eq!(world.fake.caches.all::<Pod>().filter(|it| pod::is_ready(it)).count(), ready_pods, "{}", world.log);
+    }
+}
+
+#[test]
 fn pressure_and_cordoning_become_taints() {
     let mut world = World::new(&[("z", "a")]);
     world.fake.change::<Node>("", "a", |node| {

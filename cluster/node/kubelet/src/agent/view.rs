@@ -121,7 +121,8 @@ impl AgentState {
             let inner = self.lock();
             let missing = (!inner.network_ready).then(|| network.to_owned());
             let missing = missing.or_else(|| inner.health.network.clone());
-            let missing = missing.or_else(|| inner.health.stalled.as_ref().map(|it| format!("{it} makes no progress")));
+            let stall = inner.health.stalled.as_ref().map(|it| format!("{it} {}", client::Watchdog::NO_PROGRESS));
+            let missing = missing.or(stall);
             missing.or_else(|| inner.health.is_shutting_down.then(|| "node is shutting down".to_owned()))
         })
     }
