@@ -63,17 +63,24 @@ fn of_probe(record: &Record, Availability { probe, outages, excused }: &Availabi
     Some(Unproven { subject: probe.name().to_owned(), obstacle, cause: cause(record, probe.guarantee(), is_excused) })
 }
 
-/// A role is proven by one process that passes. If faults are on all servers, none may report a problem either, because
-/// their inspection does not show whether each controller works.
+/// A role is proven by one process that passes. If faults leave no sound majority of servers, all must pass. If faults
+/// are on all, none may report a problem either, because their inspection does not show whether each controller works.
 fn of_role(record: &Record, role: Inspected) -> Option<Unproven> {
     let inspected = || record.inspections.iter().filter(|it| it.role == role);
     let first = inspected().next()?;
+    let excuses = Excuses::new(record);
+    let has_majority = excuses.able(Work::Voting, &[]).iter().any(|(_, until_ns)| *until_ns >= record.ended_ns);
     let alarm = |it: &Inspection| {
         let problem = record.cluster.alarms.iter().rfind(|alarm| alarm.member == it.number)?.problems.first()?;
-        Some(format!("s{} {problem}", it.number + 1)).filter(|_| it.is_touched && role == Inspected::Server)
+        Some(format!("s{} {problem}", it.number + 1)).filter(|_| inspected().all(|it| it.is_touched))
     };
-    let obstacle =
-        if inspected().all(|it| it.problem.is_some()) { describe(first) } else { inspected().find_map(alarm) }?;
+    let obstacle = match role {
+        _ if inspected().all(|it| it.problem.is_some()) => describe(first),
+        Inspected::Server => inspected().find_map(|it| describe(it).filter(|_| !has_majority).or_else(|| alarm(it))),
+        Inspected::Node => excuses
+            .split_nodes()
+            .map(|(from, to)| format!("n{} and n{} both get pods, but cannot reach each other", from + 1, to + 1)),
+    }?;
     Some(Unproven { subject: role.name().to_owned(), obstacle, cause: cause(record, Guarantee::C127, true) })
 }
 

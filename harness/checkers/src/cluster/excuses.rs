@@ -99,6 +99,13 @@ impl Excuses {
         self.majorities.iter().all(|(majority, _)| majority.iter().any(is_cut))
     }
 
+    /// Returns two nodes that are still cut apart at the end, although both reach the servers.
+    pub(crate) fn split_nodes(&self) -> Option<(u32, u32)> {
+        let cuts = self.injuries.iter().filter(|it| it.period.1 >= self.ended_ns).flat_map(|it| &it.severed);
+        let mut pairs = cuts.filter_map(|(from, to)| from.node().zip(to.node()));
+        pairs.find(|(from, to)| !self.stays_cut_off(*from) && !self.stays_cut_off(*to))
+    }
+
     /// Returns the periods in which one of these hosts could not do `work`, or could not reach another.
     fn harmed(&self, work: Work, hosts: &[Host]) -> impl Iterator<Item = Period> {
         let hits = move |injury: &&Injury| {

@@ -150,14 +150,18 @@ fn whatever_the_steps_leave_broken_is_unproven() {
 {apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: typo},
   spec: {defaultBackend: {service: {name: wbe, port: {number: 80}}}}}";
     fs::write(folder.0.join("late.yaml"), late).unwrap();
+    let template = "{metadata: {labels: {app: log}}, spec: {containers: [{name: log, image: log}]}}";
+    let spec = format!("{{selector: {{matchLabels: {{app: log}}}}, template: {template}}}");
+    add(&folder, &format!("{{apiVersion: apps/v1, kind: DaemonSet, metadata: {{name: log}}, spec: {spec}}}"));
     let text = "expect = [{ service = 'web', max_outage_seconds = 600, max_failed_percent = 100 }]
         steps = [
           { at = '1s', apply = 'late.yaml' },
+          { at = '1s', patch = 'daemonset/log', with.spec.template.spec.nodeSelector.pool = 'typo' },
           { at = '1s', patch = 'node/n1', with.spec.unschedulable = true },
           { at = '9s', patch = 'node/n2', with.spec.taints = [{ key = 'repair', effect = 'NoSchedule' }] },
         ]";
     let ended = run(&folder, text);
-    let accept = r#"accept = ["Service web", "Service late", "Ingress typo", "new pods"]"#;
+    let accept = r#"accept = ["Service web", "Service late", "DaemonSet log", "Ingress typo", "new pods"]"#;
     assert!(ended.code == Some(14) && ended.out.contains(accept), "{ended:?}");
 }
 

@@ -94,3 +94,18 @@ fn the_lease_does_not_return_to_controllers_that_hang() {
     let ended = folder.run(&["run", "--scenario", "q.toml", "--seed", "1"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
 }
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn sound_hosts_do_not_hide_a_fault_that_the_cluster_cannot_heal() {
+    let folder = folder("hidden");
+    for (step, accept) in [
+        ("fault = 'partition', target = 'n1', from = ['n2']", r#"accept = ["nodes"]"#),
+        ("fault = 'disk-full', target = ['s1', 's2']", r#"accept = ["servers"]"#),
+    ] {
+        let text = format!("topology.nodes = 3\ntime.calm_seconds = 70\nsteps = [{{ at = '10s', {step} }}]");
+        fs::write(folder.0.join("q.toml"), text).unwrap();
+        let ended = folder.run(&["run", "--scenario", "q.toml", "--seed", "1"]);
+        assert!(ended.code == Some(14) && ended.out.contains(accept), "{ended:?}");
+    }
+}

@@ -1,19 +1,29 @@
 //! Finds what cannot work at the end of a trial, although no client or probe notices it. Pure.
 
 use crate::application::Manifest;
+use crate::course::Course;
 use crate::routes;
 use crate::workload::Model;
 use api::ObjectExt;
+use api::apps::v1::DaemonSet;
 use api::core::v1::{Node, Service};
 use api::discovery::v1::EndpointSlice;
 use client::Caches;
 use record::{Probe, Unproven, UnprovenCause};
 
-pub(super) fn find<'a>(model: &Model, applied: impl Iterator<Item = &'a Manifest>, caches: &Caches) -> Vec<Unproven> {
+pub(super) fn find<'a>(
+    model: &Model,
+    courses: &[Course],
+    applied: impl Iterator<Item = &'a Manifest>,
+    caches: &Caches,
+) -> Vec<Unproven> {
+    let had_pods =
+        |manifest: &Manifest| model.subjects().zip(courses).any(|(it, course)| manifest.is(it) && course.replicas > 0);
     let of_objects = applied.filter_map(|manifest| {
         let problem = match manifest.kind() {
             "Ingress" => missing_backend(manifest, caches),
             "Service" if !routes::is_installed(model, manifest) => missing_endpoints(manifest, caches),
+            "DaemonSet" if had_pods(manifest) => missing_nodes(manifest, caches),
             _ => None,
         }?;
         Some((manifest.subject().to_string(), format!("{} {problem}", manifest.subject())))
@@ -28,6 +38,11 @@ fn missing_backend(ingress: &Manifest, caches: &Caches) -> Option<String> {
     let mut names = routes::urls(ingress).filter_map(|(backend, _)| backend["service"]["name"].as_str());
     let name = names.find(|name| caches.get::<Service>(ingress.namespace(), name).is_none())?;
     Some(format!("leads to Service {name}, which does not exist"))
+}
+
+fn missing_nodes(manifest: &Manifest, caches: &Caches) -> Option<String> {
+    let status = caches.get::<DaemonSet>(manifest.namespace(), manifest.name())?.status.as_ref()?;
+    (status.desired_number_scheduled == 0).then(|| "no longer fits any node".to_owned())
 }
 
 fn missing_endpoints(manifest: &Manifest, caches: &Caches) -> Option<String> {

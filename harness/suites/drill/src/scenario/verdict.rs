@@ -50,8 +50,9 @@ pub(super) fn history(session: &Session) -> ApplicationHistory {
     for (&subject, obstacle) in run.obstacles.iter().filter(|(it, _)| !judge::limits(model, &run.case, **it).ignore) {
         let course = &run.courses[subject];
         let name = model.subject(subject).to_string();
+        let unfinished = if course.last() < course.wanted { "healed" } else { "finished its rollout" };
         let obstacle = format!(
-            "{name} has not healed, with {} of {} replicas ready: {}",
+            "{name} has not {unfinished}, with {} of {} replicas ready: {}",
             course.last(),
             course.wanted,
             obstacle.text
@@ -70,7 +71,7 @@ pub(super) fn history(session: &Session) -> ApplicationHistory {
         .measures
         .extend(measured.into_iter().flat_map(|subject| measures(model, &run, subject, is_called(subject))));
     requests::judge(model, &run, &callers, cause, &mut history);
-    let mut dead_ends = dead_ends::find(model, state.applied.values(), &view.caches);
+    let mut dead_ends = dead_ends::find(model, &run.courses, state.applied.values(), &view.caches);
     dead_ends.retain(|new| history.unproven.iter().all(|it| it.subject != new.subject));
     history.unproven.extend(dead_ends);
     history.counts.extend(model.subjects().zip(&run.courses).map(|(subject, course)| counts(subject, course)));

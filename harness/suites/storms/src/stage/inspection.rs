@@ -50,15 +50,16 @@ struct Inspector<'a> {
 impl Stage {
     pub(super) async fn inspect(&self) -> Vec<Inspection> {
         let touched = self.touched();
-        let choose = |all: Vec<Host>| {
+        let choose = |all: Vec<Host>, needed: usize| {
             let untouched = Vec::from_iter(all.iter().copied().filter(|host| !touched.contains(host)));
-            if untouched.is_empty() { all } else { untouched }
+            if untouched.len() < needed { all } else { untouched }
         };
         let inspector =
             &Inspector { stage: self, api: Client::new(ClientConfig::new(self.api_servers(), ADMINISTRATOR)) };
         let began_ns = self.world.now_ns();
-        let servers = choose((0..self.config.members).map(Host::Member).collect());
-        let nodes = choose((0..self.nodes.count()).map(Host::Node).collect());
+        let servers =
+            choose((0..self.config.members).map(Host::Member).collect(), self.config.members as usize / 2 + 1);
+        let nodes = choose((0..self.nodes.count()).map(Host::Node).collect(), 1);
         let works = servers.into_iter().chain(nodes).map(|host| async move {
             let pod = inspector.retry(|| inspector.work(host)).await;
             (host, pod, self.world.now_ns() - began_ns)
