@@ -190,7 +190,9 @@ pub fn timeout(config: &Config) -> Duration {
     let pods = config.cluster.as_ref().map_or(0, |cluster| cluster.pods);
     // The manifests of an application decide its pods, and its nodes have room for them.
     let nodes = config.application.as_ref().map_or(0, |it| it.nodes.len() as u32);
-    Duration::from_secs(300) + Duration::from_secs(10) * pods + Duration::from_secs(100) * nodes
+    let for_size = Duration::from_secs(300) + Duration::from_secs(10) * pods + Duration::from_secs(100) * nodes;
+    // A trial of days is mostly idle, and then runs many times as fast as real time.
+    for_size.max(Duration::from_nanos(config.faults_ns + config.calm_ns) / 4)
 }
 
 /// A job that runs a variation of a failing trial, and returns whether it has the same failure.
