@@ -4,20 +4,39 @@ use seaworthy::cli::LogFormat;
 use std::io::{IsTerminal, stderr};
 use tracing_subscriber::EnvFilter;
 
-/// Targets for trials, not for operators. A filter that names them turns them on again.
-const SILENT: &str = "mark=off,lead=off,effect=off,container=off";
-
 /// Starts logging in `format`, with `filter`.
 ///
 /// # Errors
 /// Fails if the filter is invalid.
 pub fn start(format: LogFormat, filter: &str) -> Result<(), String> {
-    let filter = EnvFilter::try_new(format!("{SILENT},{filter}"))
-        .map_err(|error| format!("--log {filter} is not a valid log filter: {error}"))?;
+    let filter = parse(filter)?;
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(stderr);
     match format {
         LogFormat::Human => builder.with_ansi(stderr().is_terminal()).init(),
         LogFormat::Json => builder.json().flatten_event(true).init(),
     }
     Ok(())
+}
+
+/// Parses a filter. The targets that are for trials, and not for operators, stay off unless it names them.
+fn parse(filter: &str) -> Result<EnvFilter, String> {
+    let silent = [mark::MARK, mark::LEAD, mark::EFFECT, mark::WRITE, mark::CONTAINER].map(|it| format!("{it}=off,"));
+    EnvFilter::try_new(silent.concat() + filter)
+        .map_err(|error| format!("--log {filter} is not a valid log filter: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tracing::Level;
+    use tracing_subscriber::layer::SubscriberExt;
+
+    #[test]
+    fn writes_are_logged_only_on_request() {
+        let logs_writes = |filter| {
+            let subscriber = tracing_subscriber::registry().with(parse(filter).unwrap());
+            tracing::subscriber::with_default(subscriber, || tracing::enabled!(target: mark::WRITE, Level::INFO))
+        };
+        assert_eq!(["info", "trace", "info,write=info"].map(logs_writes), [false, false, true]);
+    }
 }

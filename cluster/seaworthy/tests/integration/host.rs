@@ -21,8 +21,8 @@ pub struct Simulation;
 
 impl Simulation {
     pub fn start() -> Self {
-        let logs =
-            tracing_subscriber::fmt().with_env_filter("madsim=off,mark=off,lead=off,effect=off,container=off,info");
+        let logs = tracing_subscriber::fmt()
+            .with_env_filter("madsim=off,mark=off,lead=off,effect=off,write=off,container=off,info");
         // Only the first test of the process succeeds in this.
         let _ = logs.with_ansi(false).without_time().with_writer(|| ProcessLog).try_init();
         assert!(HOST.replace(Some(TestHost::start())).is_none(), "a test has one simulation");
