@@ -1,7 +1,7 @@
 //! Seaworthy: the program around the [`roles`] of the orchestrator.
 //!
 //! The same [`cli::run`] runs on a real machine and on a simulated host. No other module handles arguments, environment
-//! variables or signals. The binary adds `main.rs`, `allocator.rs` and `logs.rs`.
+//! variables or signals. The binary adds `main.rs`, `memory.rs` and `logs.rs`.
 //!
 //! | module | job |
 //! |---|---|

@@ -3,13 +3,13 @@
 use seaworthy::cli::{self, Program};
 use std::process::ExitCode;
 
-mod allocator;
 mod logs;
+mod memory;
 #[cfg(target_env = "gnu")]
 mod resolver;
 
 fn main() -> ExitCode {
-    allocator::configure();
+    memory::configure();
     #[cfg(target_env = "gnu")]
     resolver::configure();
     rt::raise_open_files();

@@ -20,9 +20,3 @@ pub mod run;
 mod scan;
 pub mod setting;
 pub mod trial;
-
-/// Trials of an orchestrator spend a third of their time in malloc and free, mostly for small pieces of JSON. Version 2
-/// of mimalloc is as fast as version 3, and really returns freed memory to the system, which saves a sixth of a trial's
-/// memory.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

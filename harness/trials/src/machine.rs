@@ -35,13 +35,8 @@ pub fn reset_peak() {
 /// Returns the memory that the allocator holds for finished threads to the system, if this process has grown large.
 /// Does nothing unless called on the main thread.
 pub fn release_memory() {
-    if rss_bytes() < LARGE_BYTES {
-        return;
-    }
-    #[expect(unsafe_code, reason = "the allocator has no safe interface; it may be asked for this at any time")]
-    // SAFETY: it only touches free memory (mimalloc's documentation of `mi_collect`).
-    unsafe {
-        libmimalloc_sys::mi_collect(true);
+    if rss_bytes() >= LARGE_BYTES {
+        allocator::release();
     }
 }
 

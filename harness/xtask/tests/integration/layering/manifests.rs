@@ -12,6 +12,7 @@ pub struct Layer {
 
 /// The table of layers. Every crate of the workspace has a row, and every row a crate.
 pub const LAYERS: &[Layer] = &[
+    Layer { folder: "cluster/rt/allocator", may_use: &[] },
     Layer { folder: "cluster/rt/commit", may_use: &[] },
     Layer { folder: "cluster/rt/mark", may_use: &[] },
     Layer { folder: "cluster/rt/remedy", may_use: &[] },
@@ -90,6 +91,7 @@ pub const LAYERS: &[Layer] = &[
     Layer {
         folder: "cluster/seaworthy",
         may_use: &[
+            "allocator",
             "commit",
             "roles",
             "why",
@@ -248,7 +250,10 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "harness/tools/mockapi", may_use: &["rt", "api", "client"] },
     Layer { folder: "harness/tools/fuzz", may_use: &["rt", "streams", "api", "cel", "crd", "dns", "apiserver"] },
     Layer { folder: "harness/mutants", may_use: &["campaign", "record"] },
-    Layer { folder: "harness/trials", may_use: &["faults", "record", "campaign", "checkers", "storms", "reports"] },
+    Layer {
+        folder: "harness/trials",
+        may_use: &["allocator", "faults", "record", "campaign", "checkers", "storms", "reports"],
+    },
     Layer {
         folder: "harness/seatrial",
         may_use: &[

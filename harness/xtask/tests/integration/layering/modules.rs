@@ -79,7 +79,7 @@ fn the_drills_modules_import_one_way() {
 #[test]
 fn the_programs_modules_import_one_way() {
     check("cluster/seaworthy/roles", &[]);
-    check("cluster/seaworthy", &["main.rs", "allocator.rs", "logs.rs", "resolver.rs"]);
+    check("cluster/seaworthy", &["main.rs", "memory.rs", "logs.rs", "resolver.rs"]);
 }
 
 #[test]

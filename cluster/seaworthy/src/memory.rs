@@ -1,12 +1,8 @@
-//! The global allocator. API objects consist of many small allocations, for which mimalloc is much faster than the
-//! allocators of glibc and musl.
+//! Keeps the resident memory of the program close to the memory in use.
 
 #![expect(unsafe_code, reason = "mimalloc and madvise have only C interfaces")]
 
 use std::ffi::{c_int, c_void};
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const MADV_NOHUGEPAGE: c_int = 15;
 
@@ -16,15 +12,14 @@ unsafe extern "C" {
     fn madvise(start: *mut c_void, size: usize, advice: c_int) -> c_int;
 }
 
-/// Keeps the resident memory close to the memory in use. Call it first in `main`.
+/// Configures the allocator. Call it first in `main`.
 pub fn configure() {
     // The first allocation creates the first arena.
     drop(std::hint::black_box(Box::new(0_u8)));
     avoid_huge_pages();
     rt::give_memory_back(|| {
         avoid_huge_pages();
-        // SAFETY: any thread may call it at any time, and it touches only free memory.
-        unsafe { libmimalloc_sys::mi_collect(true) };
+        allocator::release();
     });
 }
 
