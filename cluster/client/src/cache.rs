@@ -12,11 +12,12 @@ pub use memo::Memo;
 pub(crate) use objects::Objects;
 pub use relations::By;
 
+use crate::by_kind::ByKind;
 use crate::codec::{self, Codec};
 use crate::held::{Erased, typed};
 use api::core::v1::Pod;
 use api::definition::CustomResourceDefinition;
-use api::resource::{KindKey, Kinds, Resource};
+use api::resource::{Kinds, Resource};
 use api::{Object, ObjectExt, ObjectMeta};
 use imbl::{OrdMap, OrdSet};
 use objects::{Iter, id_of, label_key};
@@ -33,7 +34,7 @@ pub type Id = (Arc<str>, Arc<str>);
 #[derive(Clone, Default)]
 pub struct Caches {
     /// Shared until it changes, because snapshots are taken much more often.
-    kinds: Arc<BTreeMap<KindKey, Arc<dyn Kind>>>,
+    kinds: Arc<ByKind<Arc<dyn Kind>>>,
     /// Namespaces of deleted custom objects by their UIDs, for as long as a cached object names them as its owner.
     deleted_owners: OrdMap<Arc<str>, Arc<str>>,
     /// Number of objects that iterators have returned, if this snapshot counts them.
@@ -131,28 +132,28 @@ impl Caches {
 
     /// Returns the store of a kind, or `None` if this process does not follow it.
     pub fn store<T: Object>(&self) -> Option<&Store<T>> {
-        let kind = self.kinds.get(&kind_of::<T>())?;
+        let kind = self.kinds.get(kind_of::<T>())?;
         Some(kind.any().downcast_ref().expect("a kind is kept under its own type"))
     }
 
     /// Returns an object. `namespace` is empty for cluster-scoped objects.
     pub fn get<T: Object>(&self, namespace: &str, name: &str) -> Option<&Arc<T>> {
-        self.find(&kind_of::<T>(), namespace, name).map(downcast)
+        self.find(kind_of::<T>(), namespace, name).map(downcast)
     }
 
     /// Returns all objects of a kind, in order of namespace and name.
     pub fn all<T: Object>(&self) -> impl Iterator<Item = &Arc<T>> {
-        self.some(&kind_of::<T>(), Objects::all).map(downcast)
+        self.some(kind_of::<T>(), Objects::all).map(downcast)
     }
 
     /// Returns the objects of a kind in one namespace, in order of name.
     pub fn list<T: Object>(&self, namespace: &str) -> impl Iterator<Item = &Arc<T>> {
-        self.some_of(&kind_of::<T>(), Objects::list, namespace).map(downcast)
+        self.some_of(kind_of::<T>(), Objects::list, namespace).map(downcast)
     }
 
     /// Returns the objects of a kind whose controller has this UID, in order of namespace and name.
     pub fn controlled<T: Object>(&self, owner_uid: &str) -> impl Iterator<Item = &Arc<T>> {
-        self.some_of(&kind_of::<T>(), Objects::controlled, owner_uid).map(downcast)
+        self.some_of(kind_of::<T>(), Objects::controlled, owner_uid).map(downcast)
     }
 
     /// Returns the pods that are bound to a node, in order of namespace and name.
@@ -167,13 +168,13 @@ impl Caches {
         namespace: &str,
         labels: Option<&BTreeMap<String, String>>,
     ) -> impl Iterator<Item = &Arc<T>> {
-        let objects = self.with_rarest_label(&kind_of::<T>(), namespace, labels).map(downcast::<T>);
+        let objects = self.with_rarest_label(kind_of::<T>(), namespace, labels).map(downcast::<T>);
         objects.filter(move |it| labels.is_none_or(|labels| api::selector::matches_map(labels, it.labels())))
     }
 
     fn with_rarest_label(
         &self,
-        kind: &KindKey,
+        kind: (&str, &str),
         namespace: &str,
         labels: Option<&BTreeMap<String, String>>,
     ) -> Iter<'_> {
@@ -189,7 +190,7 @@ impl Caches {
 
     /// Returns the objects of a kind in a group, in order of namespace and name.
     pub fn related<'a, T: Object>(&'a self, by: By<'_>) -> impl Iterator<Item = &'a Arc<T>> + use<'a, T> {
-        self.some_of(&kind_of::<T>(), Objects::related, &by.key()).map(downcast)
+        self.some_of(kind_of::<T>(), Objects::related, &by.key()).map(downcast)
     }
 
     /// Returns the workloads, Services or budgets of a namespace that may select an object with these labels. The
@@ -199,13 +200,13 @@ impl Caches {
         namespace: &str,
         labels: &BTreeMap<String, String>,
     ) -> impl Iterator<Item = &Arc<T>> {
-        let found = self.objects(&kind_of::<T>()).map(|objects| self.counted(objects.selecting(namespace, labels)));
+        let found = self.objects(kind_of::<T>()).map(|objects| self.counted(objects.selecting(namespace, labels)));
         found.into_iter().flatten().map(downcast)
     }
 
     /// Returns whether an object of a kind has this UID, in any namespace.
     pub fn has_uid(&self, resource: &Resource, uid: &str) -> bool {
-        self.objects(&resource.key()).is_some_and(|objects| objects.uids.contains(uid))
+        self.objects(resource.names()).is_some_and(|objects| objects.uids.contains(uid))
     }
 
     /// Returns the metadata of all objects of every kind that have an owner with this UID, controlling or not, in order
@@ -242,40 +243,40 @@ impl Caches {
         let kind = kind_of::<T>();
         let namespace = owner.namespace();
         let labels =
-            self.find(&kind_of::<O>(), namespace, owner.name()).and_then(|it| relations::required_labels(&**it));
-        let has_orphans = self.some_of(&kind, Objects::orphans, namespace).next().is_some();
+            self.find(kind_of::<O>(), namespace, owner.name()).and_then(|it| relations::required_labels(&**it));
+        let has_orphans = self.some_of(kind, Objects::orphans, namespace).next().is_some();
         let candidates = match labels.filter(|labels| has_orphans && !labels.is_empty()) {
-            Some(labels) => self.with_rarest_label(&kind, namespace, Some(labels)),
-            None => self.some_of(&kind, Objects::orphans, namespace),
+            Some(labels) => self.with_rarest_label(kind, namespace, Some(labels)),
+            None => self.some_of(kind, Objects::orphans, namespace),
         };
         candidates.filter(|object| object.controller().is_none()).map(downcast)
     }
 
     /// Returns the revision up to which the cache of a kind is complete, or 0 if the kind is not followed.
     pub fn revision(&self, resource: &Resource) -> i64 {
-        self.objects(&resource.key()).map_or(0, |objects| objects.revision)
+        self.objects(resource.names()).map_or(0, |objects| objects.revision)
     }
 
     /// Records for an informer that the cache of a kind is complete up to `revision`.
     pub(crate) fn note_seen(&mut self, resource: &Resource, revision: i64) {
-        if let Some(kind) = Arc::make_mut(&mut self.kinds).get_mut(&resource.key()) {
+        if let Some(kind) = Arc::make_mut(&mut self.kinds).get_mut(resource.names()) {
             own(kind).objects_mut().seen(revision);
         }
     }
 
     /// Returns the number of cached objects of a kind.
     pub fn count(&self, resource: &Resource) -> usize {
-        self.objects(&resource.key()).map_or(0, |objects| objects.objects.len())
+        self.objects(resource.names()).map_or(0, |objects| objects.objects.len())
     }
 
     /// Returns all objects of a kind without their type, in order of namespace and name.
     pub(crate) fn held(&self, resource: &Resource) -> impl Iterator<Item = &Erased> {
-        self.some(&resource.key(), Objects::all)
+        self.some(resource.names(), Objects::all)
     }
 
     /// Returns an object without its type.
     pub(crate) fn held_of(&self, resource: &Resource, id: &Id) -> Option<&Erased> {
-        self.find(&resource.key(), &id.0, &id.1)
+        self.find(resource.names(), &id.0, &id.1)
     }
 
     /// Returns the followed kinds, in order of group and kind.
@@ -296,7 +297,7 @@ impl Caches {
         let old = followed.filter(|it| self.revision(it) < revision).cloned();
         let defined = self.all::<CustomResourceDefinition>().next().map(|_| self.served_kinds());
         let custom = defined.iter().flat_map(Kinds::stored).skip(Kinds::built_in().stored().count());
-        old.chain(custom.filter(|it| matches(it) && self.objects(&it.key()).is_none()).cloned()).collect()
+        old.chain(custom.filter(|it| matches(it) && self.objects(it.names()).is_none()).cloned()).collect()
     }
 
     /// Returns a followed kind.
@@ -305,38 +306,38 @@ impl Caches {
     }
 
     /// Removes the cache of a kind.
-    pub(crate) fn forget(&mut self, kind: &KindKey) {
+    pub(crate) fn forget(&mut self, kind: (&str, &str)) {
         Arc::make_mut(&mut self.kinds).remove(kind);
     }
 
     /// Returns the metadata of all objects of a kind, in order of namespace and name.
     pub fn metadata(&self, resource: &Resource) -> impl Iterator<Item = &ObjectMeta> {
-        self.some(&resource.key(), Objects::all).map(|object| object.metadata())
+        self.some(resource.names(), Objects::all).map(|object| object.metadata())
     }
 
     /// Returns the metadata of all objects of a kind in one namespace, in order of name.
     pub fn metadata_in(&self, resource: &Resource, namespace: &str) -> impl Iterator<Item = &ObjectMeta> {
-        self.some_of(&resource.key(), Objects::list, namespace).map(|object| object.metadata())
+        self.some_of(resource.names(), Objects::list, namespace).map(|object| object.metadata())
     }
 
     /// Returns the metadata of an object.
     pub fn metadata_of(&self, resource: &Resource, namespace: &str, name: &str) -> Option<&ObjectMeta> {
-        self.find(&resource.key(), namespace, name).map(|object| object.metadata())
+        self.find(resource.names(), namespace, name).map(|object| object.metadata())
     }
 
-    fn objects(&self, kind: &KindKey) -> Option<&Objects> {
+    fn objects(&self, kind: (&str, &str)) -> Option<&Objects> {
         self.kinds.get(kind).map(|kind| kind.objects())
     }
 
-    fn find(&self, kind: &KindKey, namespace: &str, name: &str) -> Option<&Erased> {
+    fn find(&self, kind: (&str, &str), namespace: &str, name: &str) -> Option<&Erased> {
         self.objects(kind)?.get(namespace, name)
     }
 
-    fn some(&self, kind: &KindKey, which: fn(&Objects) -> Iter<'_>) -> Iter<'_> {
+    fn some(&self, kind: (&str, &str), which: fn(&Objects) -> Iter<'_>) -> Iter<'_> {
         self.objects(kind).map_or_else(|| Box::new(std::iter::empty()) as Iter<'_>, |it| self.counted(which(it)))
     }
 
-    fn some_of(&self, kind: &KindKey, which: for<'a> fn(&'a Objects, &str) -> Iter<'a>, of: &str) -> Iter<'_> {
+    fn some_of(&self, kind: (&str, &str), which: for<'a> fn(&'a Objects, &str) -> Iter<'a>, of: &str) -> Iter<'_> {
         self.objects(kind).map_or_else(|| Box::new(std::iter::empty()) as Iter<'_>, |it| self.counted(which(it, of)))
     }
 
@@ -356,9 +357,11 @@ impl Caches {
     }
 
     fn kind_mut(&mut self, codec: &Codec) -> &mut dyn Kind {
-        own(Arc::make_mut(&mut self.kinds)
-            .entry(codec.resource.key())
-            .or_insert_with(|| (codec.store)(codec.resource.clone())))
+        let kinds = Arc::make_mut(&mut self.kinds);
+        if kinds.get(codec.resource.names()).is_none() {
+            kinds.insert(codec.resource.key(), (codec.store)(codec.resource.clone()));
+        }
+        own(kinds.get_mut(codec.resource.names()).expect("it was just added"))
     }
 
     /// Returns the type-erased store of a kind, as [`Caches::store_mut`] does.
@@ -375,8 +378,8 @@ fn own(kind: &mut Arc<dyn Kind>) -> &mut dyn Kind {
     Arc::get_mut(kind).expect("it was just made this one's own")
 }
 
-fn kind_of<T: Object>() -> KindKey {
-    (T::GROUP.into(), T::KIND.into())
+fn kind_of<T: Object>() -> (&'static str, &'static str) {
+    (T::GROUP, T::KIND)
 }
 
 /// Returns the object with its type.

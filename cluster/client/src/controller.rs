@@ -191,7 +191,7 @@ impl Watch {
     /// Returns whether it watches a kind.
     pub fn covers(&self, resource: &Resource) -> bool {
         match &self.watched {
-            Watched::Kind(watched, _) => watched.names() == resource.names(),
+            Watched::Kind(watched, _) => watched.kind == resource.kind && watched.group == resource.group,
             Watched::Every(matches) => matches(resource),
         }
     }
@@ -219,29 +219,56 @@ impl Watch {
 
 /// Returns the keys that changes affect, each with the delay of its watch. A key may appear more than once.
 pub(crate) fn affected_keys(watches: &[Watch], changes: &[Change], caches: &Caches) -> Vec<(Key, Duration)> {
-    let mut keys = Vec::new();
-    let mut is_done = vec![false; watches.len()];
+    let mut affected = Affected::new(watches, caches);
     for change in changes {
-        for (watch, is_done) in watches.iter().zip(&mut is_done).filter(|(watch, _)| watch.wants(change)) {
-            for object in change.states() {
-                if !*is_done && watch.shared.as_ref().is_none_or(|affects| affects(object)) {
-                    *is_done = watch.shared.is_some();
-                    keys.extend(
-                        (watch.keys)(caches, &change.resource, object).into_iter().map(|key| (key, watch.delay)),
-                    );
-                }
-            }
+        for index in (0..watches.len()).filter(|index| watches[*index].wants(change)) {
+            change.states().for_each(|object| affected.add(index, &change.resource, object));
         }
     }
-    keys
+    affected.keys
 }
 
-/// Returns the keys that a new term begins with, as [`affected_keys`] does.
+/// Returns the keys that a new term begins with: those that the additions of all objects affect.
 pub(crate) fn initial_keys(watches: &[Watch], caches: &Caches) -> Vec<(Key, Duration)> {
-    let kinds = caches.resources().filter(|kind| watches.iter().any(|watch| !watch.is_lookup() && watch.covers(kind)));
-    let changes: Vec<Change> =
-        kinds.flat_map(|kind| caches.held(kind).map(move |object| Change::added(kind, object))).collect();
-    affected_keys(watches, &changes, caches)
+    let mut affected = Affected::new(watches, caches);
+    for kind in caches.resources() {
+        let covers = |index: &usize| !watches[*index].is_lookup() && watches[*index].covers(kind);
+        let covering: Vec<usize> = (0..watches.len()).filter(covers).collect();
+        if covering.is_empty() {
+            continue;
+        }
+        for object in caches.held(kind) {
+            covering.iter().for_each(|index| affected.add(*index, kind, &**object));
+        }
+    }
+    affected.keys
+}
+
+/// The keys that a batch of objects affects.
+struct Affected<'a> {
+    watches: &'a [Watch],
+    caches: &'a Caches,
+    /// The indexes of the watches of [`Watch::any`] whose keys have been added.
+    done: Vec<usize>,
+    keys: Vec<(Key, Duration)>,
+}
+
+impl<'a> Affected<'a> {
+    fn new(watches: &'a [Watch], caches: &'a Caches) -> Self {
+        Self { watches, caches, done: Vec::new(), keys: Vec::new() }
+    }
+
+    /// Adds the keys that an object affects through the watch with this index.
+    fn add(&mut self, index: usize, resource: &Arc<Resource>, object: &dyn Held) {
+        let watch = &self.watches[index];
+        if let Some(affects) = &watch.shared {
+            if self.done.contains(&index) || !affects(object) {
+                return;
+            }
+            self.done.push(index);
+        }
+        self.keys.extend((watch.keys)(self.caches, resource, object).into_iter().map(|key| (key, watch.delay)));
+    }
 }
 
 /// Returns the key of the object's controller if that is of this kind.

@@ -7,12 +7,13 @@
 //! **Invariant:** the revision of a kind never decreases, and neither does the version of an object
 //! (`never_goes_back_in_time`), unless a list proves that the cluster itself was rolled back ([`Known::rewind`]).
 
+use crate::by_kind::ByKind;
 use crate::cache::{Caches, Id};
 use crate::changes::{Change, Pending};
 use crate::codec::Codec;
 use crate::held::{Erased, Held};
 use crate::wire::{List, WatchEvent, revision_of};
-use api::resource::{KindKey, Resource};
+use api::resource::Resource;
 use mark::sometimes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use tokio::sync::{Notify, oneshot};
 /// The caches of all informers, their subscribers, and waiting callers.
 pub(crate) struct Known {
     caches: Caches,
-    kinds: BTreeMap<KindKey, Kind>,
+    kinds: ByKind<Kind>,
     subscribers: BTreeMap<u64, Subscriber>,
     /// Counter that gives subscribers and waiting callers distinct numbers.
     count: u64,
@@ -35,6 +36,8 @@ struct Kind {
     tally: Tally,
     /// True if all changes at the cache's revision are known. False if more events of the same revision may follow.
     complete: bool,
+    /// The numbers of the subscribers that want its changes, in ascending order.
+    subscribers: Vec<u64>,
     /// Callers that wait for a revision, by that revision.
     revisions: BTreeMap<(i64, u64), oneshot::Sender<()>>,
     /// Callers that wait for the deletion of an object, with its UID.
@@ -50,7 +53,7 @@ pub(crate) struct Tally {
     pub(crate) stale: u64,
 }
 
-/// Function that returns whether a subscriber wants the changes of a kind.
+/// Function that returns whether a subscriber wants the changes of a kind. Its result for a kind must not change.
 pub(crate) type Wants = Box<dyn Fn(&Resource) -> bool + Send>;
 
 struct Subscriber {
@@ -70,23 +73,29 @@ pub(crate) struct Behind {
 
 impl Known {
     pub(crate) fn new(not_before: i64) -> Self {
-        let (kinds, subscribers) = (BTreeMap::new(), BTreeMap::new());
-        Self { caches: Caches::new(), kinds, subscribers, count: 0, not_before }
+        Self { caches: Caches::new(), kinds: ByKind::default(), subscribers: BTreeMap::new(), count: 0, not_before }
     }
 
     /// Follows a kind.
     pub(crate) fn add(&mut self, codec: &Arc<Codec>) {
         // Add the kind to the caches before its first list, so that it is not mistaken for an absent kind.
         self.caches.objects_mut(codec);
-        let (codec, revisions, leaving) = (Arc::clone(codec), BTreeMap::new(), BTreeMap::new());
-        let key = codec.resource.key();
-        self.kinds.insert(key, Kind { codec, tally: Tally::default(), complete: false, revisions, leaving });
+        let subscribers = self.subscribers.iter().filter(|(_, subscriber)| (subscriber.wants)(&codec.resource));
+        let kind = Kind {
+            codec: Arc::clone(codec),
+            tally: Tally::default(),
+            complete: false,
+            subscribers: subscribers.map(|(number, _)| *number).collect(),
+            revisions: BTreeMap::new(),
+            leaving: BTreeMap::new(),
+        };
+        self.kinds.insert(codec.resource.key(), kind);
     }
 
     /// Stops following a kind, and wakes its waiters. Subscribers see its objects as deleted, because if the kind is
     /// followed again, the first list cannot report the deletions in between.
     pub(crate) fn remove(&mut self, resource: &Arc<Resource>) {
-        if let Some(kind) = self.kinds.get_mut(&resource.key()) {
+        if let Some(kind) = self.kinds.get_mut(resource.names()) {
             // Objects that leave the cache from now on may still exist.
             kind.tally.synced = false;
         }
@@ -95,8 +104,8 @@ impl Known {
             sometimes!("a kind is dropped while its cache has objects");
             self.change(resource, &id, None);
         }
-        self.caches.forget(&resource.key());
-        self.kinds.remove(&resource.key());
+        self.caches.forget(resource.names());
+        self.kinds.remove(resource.names());
     }
 
     pub(crate) fn caches(&self) -> Caches {
@@ -118,7 +127,7 @@ impl Known {
 
     /// Returns the version from which a watch has to continue.
     pub(crate) fn resume(&self, resource: &Resource) -> i64 {
-        let complete = self.kinds.get(&resource.key()).is_none_or(|kind| kind.complete);
+        let complete = self.kinds.get(resource.names()).is_none_or(|kind| kind.complete);
         self.revision(resource) - i64::from(!complete)
     }
 
@@ -130,7 +139,7 @@ impl Known {
     /// Returns whether a list proves that the cluster was rolled back, and lets [`Self::replace`] accept it if so. An
     /// older list proves this only if it is consistent, because any other may come from a lagging server.
     pub(crate) fn rewind(&mut self, resource: &Resource, list: &List<Erased>, is_consistent: bool) -> bool {
-        let Some(kind) = self.kinds.get(&resource.key()).filter(|kind| kind.tally.synced) else { return false };
+        let Some(kind) = self.kinds.get(resource.names()).filter(|kind| kind.tally.synced) else { return false };
         if list.resource_version >= self.revision(resource) {
             return list.items.iter().any(|listed| {
                 let cached = self.caches.held_of(resource, &id_of(&**listed));
@@ -147,7 +156,7 @@ impl Known {
     /// Replaces the objects of a kind by those of a complete list, and reports the differences as changes. Ignores
     /// kinds that are not followed, as the methods below do.
     pub(crate) fn replace(&mut self, resource: &Arc<Resource>, list: List<Erased>) -> Result<(), Behind> {
-        let Some(kind) = self.kinds.get(&resource.key()) else { return Ok(()) };
+        let Some(kind) = self.kinds.get(resource.names()) else { return Ok(()) };
         let listed = list.resource_version;
         let known = self.revision(resource).max(self.not_before);
         if listed < known {
@@ -168,7 +177,7 @@ impl Known {
                 self.change(resource, &id, Some(object));
             }
         }
-        if let Some(kind) = self.kinds.get_mut(&resource.key()) {
+        if let Some(kind) = self.kinds.get_mut(resource.names()) {
             kind.tally.synced = true;
             kind.tally.lists += 1;
             kind.complete = true;
@@ -179,7 +188,7 @@ impl Known {
 
     /// Returns whether a kind has been listed.
     pub(crate) fn is_synced(&self, resource: &Resource) -> bool {
-        self.kinds.get(&resource.key()).is_some_and(|kind| kind.tally.synced)
+        self.kinds.get(resource.names()).is_some_and(|kind| kind.tally.synced)
     }
 
     /// Handles an event of a watch.
@@ -214,7 +223,7 @@ impl Known {
         let known = self.revision(resource);
         if revision >= known {
             self.caches.note_seen(resource, revision);
-            if let Some(kind) = self.kinds.get_mut(&resource.key()) {
+            if let Some(kind) = self.kinds.get_mut(resource.names()) {
                 kind.complete = true;
             }
             self.wake(resource);
@@ -226,7 +235,7 @@ impl Known {
         let revision = revision_of(object.version());
         let known = self.revision(resource);
         let had = self.caches.held_of(resource, id).map(|had| revision_of(had.version()));
-        let Some(kind) = self.kinds.get_mut(&resource.key()) else { return false };
+        let Some(kind) = self.kinds.get_mut(resource.names()) else { return false };
         if revision < known {
             sometimes!("event was older than the cache");
             kind.tally.stale += 1;
@@ -250,7 +259,7 @@ impl Known {
 
     /// Changes the cache and notifies subscribers.
     fn change(&mut self, resource: &Arc<Resource>, id: &Id, new: Option<Erased>) {
-        let Some(kind) = self.kinds.get(&resource.key()) else { return };
+        let Some(kind) = self.kinds.get(resource.names()) else { return };
         let objects = self.caches.objects_mut(&kind.codec);
         let old = match &new {
             Some(object) => objects.put(object.clone()),
@@ -263,7 +272,8 @@ impl Known {
                 self.caches.note_deleted_owner(old.namespace(), old.uid());
             }
         }
-        for subscriber in self.subscribers.values_mut().filter(|subscriber| (subscriber.wants)(resource)) {
+        for number in &kind.subscribers {
+            let Some(subscriber) = self.subscribers.get_mut(number) else { continue };
             subscriber.pending.push(resource, id, old.clone(), new.clone());
             subscriber.notify.notify_one();
         }
@@ -281,12 +291,16 @@ impl Known {
             }
         }
         self.count += 1;
+        for kind in self.kinds.values_mut().filter(|kind| (subscriber.wants)(&kind.codec.resource)) {
+            kind.subscribers.push(self.count);
+        }
         self.subscribers.insert(self.count, subscriber);
         self.count
     }
 
     pub(crate) fn unsubscribe(&mut self, number: u64) {
         self.subscribers.remove(&number);
+        self.kinds.values_mut().for_each(|kind| kind.subscribers.retain(|other| *other != number));
     }
 
     pub(crate) fn has_pending(&self, number: u64) -> bool {
@@ -304,7 +318,7 @@ impl Known {
         if self.revision(resource) >= revision {
             return None;
         }
-        let kind = self.kinds.get_mut(&resource.key())?;
+        let kind = self.kinds.get_mut(resource.names())?;
         let (sender, receiver) = oneshot::channel();
         kind.revisions.retain(|_, waiting| !waiting.is_closed());
         kind.revisions.insert((revision, self.count), sender);
@@ -324,7 +338,7 @@ impl Known {
         if self.is_gone(resource, namespace, name, uid) {
             return None;
         }
-        let kind = self.kinds.get_mut(&resource.key())?;
+        let kind = self.kinds.get_mut(resource.names())?;
         let (sender, receiver) = oneshot::channel();
         kind.leaving.retain(|_, (_, waiting)| !waiting.is_closed());
         kind.leaving.insert(((namespace.into(), name.into()), self.count), (uid.to_owned(), sender));
@@ -340,7 +354,7 @@ impl Known {
     /// Wakes callers that wait for a revision up to the current one.
     fn wake(&mut self, resource: &Resource) {
         let known = self.revision(resource);
-        let Some(kind) = self.kinds.get_mut(&resource.key()) else { return };
+        let Some(kind) = self.kinds.get_mut(resource.names()) else { return };
         while let Some(first) = kind.revisions.first_entry().filter(|first| first.key().0 <= known) {
             // The caller may have stopped waiting.
             let _ = first.remove().send(());
@@ -349,19 +363,19 @@ impl Known {
 
     /// Wakes callers that wait for the deletion of an object.
     fn wake_deletion_waiters(&mut self, resource: &Resource, id: &Id) {
-        let Some(kind) = self.kinds.get_mut(&resource.key()) else { return };
+        let Some(kind) = self.kinds.get_mut(resource.names()) else { return };
         if kind.leaving.is_empty() {
             return;
         }
         let range = (id.clone(), 0)..=(id.clone(), u64::MAX);
         let waiting: Vec<(Id, u64)> = kind.leaving.range(range).map(|(key, _)| key.clone()).collect();
         for waiting in waiting {
-            let kind = self.kinds.get(&resource.key()).and_then(|kind| kind.leaving.get(&waiting));
+            let kind = self.kinds.get(resource.names()).and_then(|kind| kind.leaving.get(&waiting));
             let gone = kind.is_some_and(|(uid, _)| self.is_gone(resource, &id.0, &id.1, uid));
             if !gone {
                 continue;
             }
-            let kind = self.kinds.get_mut(&resource.key());
+            let kind = self.kinds.get_mut(resource.names());
             if let Some((_, sender)) = kind.and_then(|kind| kind.leaving.remove(&waiting)) {
                 let _ = sender.send(());
             }

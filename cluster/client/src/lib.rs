@@ -11,6 +11,7 @@ pub mod audit;
 pub mod backoff;
 mod barrier;
 mod batching;
+mod by_kind;
 pub mod cache;
 mod changes;
 pub mod client;

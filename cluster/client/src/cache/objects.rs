@@ -250,7 +250,9 @@ impl PartialOrd for dyn Names + '_ {
 /// Same order as that of [`Id`].
 impl Ord for dyn Names + '_ {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.names().cmp(&other.names())
+        let (ours, theirs) = (self.names(), other.names());
+        // Some processors take hundreds of cycles to compare an empty string that has no allocation.
+        if ours.0.is_empty() && theirs.0.is_empty() { ours.1.cmp(theirs.1) } else { ours.cmp(&theirs) }
     }
 }
 

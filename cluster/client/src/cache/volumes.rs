@@ -14,7 +14,7 @@ impl Caches {
     pub fn free_volumes<'a>(&'a self, claim: &'a PersistentVolumeClaim) -> impl Iterator<Item = &'a PersistentVolume> {
         let requests = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
         let (class, size) = (volume::storage_class(claim), volume::storage(requests).nanos());
-        let large_enough = self.objects(&kind_of::<PersistentVolume>()).into_iter().flat_map(move |volumes| {
+        let large_enough = self.objects(kind_of::<PersistentVolume>()).into_iter().flat_map(move |volumes| {
             let entries = (0..=MAX_MODES).flat_map(move |modes| {
                 let (from, last) = (position(class, modes, size), position(class, modes, i128::MAX));
                 volumes.related.range((Arc::from(from), Id::default())..).take_while(move |(key, _)| **key <= *last)
