@@ -158,7 +158,12 @@ impl Caches {
 
     /// Returns the pods that are bound to a node, in order of namespace and name.
     pub fn pods_on(&self, node: &str) -> impl Iterator<Item = &Arc<Pod>> {
-        self.some_of(&kind_of::<Pod>(), Objects::bound, node).map(downcast)
+        self.some_of(kind_of::<Pod>(), Objects::bound, node).map(downcast)
+    }
+
+    /// Returns the names of the nodes that pods are bound to, in order. The nodes need not exist.
+    pub fn nodes_of_pods(&self) -> impl Iterator<Item = &str> {
+        self.objects(kind_of::<Pod>()).into_iter().flat_map(|pods| pods.bound.0.keys()).map(|node| &**node)
     }
 
     /// Returns the objects of a namespace that have all of these labels, in order of name. Of pods, ReplicaSets,

@@ -186,7 +186,7 @@ impl Objects {
 }
 
 /// Returns the node of a bound pod, and `None` for any other object.
-pub(super) fn node_of(object: &dyn Held) -> Option<&str> {
+fn node_of(object: &dyn Held) -> Option<&str> {
     typed::<Pod>(object)?.spec.as_ref()?.node_name.as_deref().filter(|node| !node.is_empty())
 }
 

@@ -39,8 +39,6 @@ pub enum By<'a> {
     ExternalIps,
     /// Pods whose address is in the same /24.
     Subnet(Ipv4Addr),
-    /// Pods that have a node but no address.
-    Unaddressed,
     /// Pods that have succeeded or failed.
     Terminal,
 }
@@ -59,7 +57,6 @@ impl By<'_> {
             Self::Target(namespace, name) => ["target", namespace, name].join("/"),
             Self::ExternalIps => "external".to_owned(),
             Self::Subnet(address) => format!("subnet/{}", address.to_bits() >> 8),
-            Self::Unaddressed => "unaddressed".to_owned(),
             Self::Terminal => "terminal".to_owned(),
         }
     }
@@ -81,10 +78,7 @@ fn relations(object: &dyn Held, add: &mut dyn FnMut(Option<By<'_>>)) {
     if let Some(pod) = typed::<Pod>(object) {
         volume::claims_of(pod).for_each(|(_, name)| add(Some(By::Claim(namespace, &name))));
         add(api::pod::is_terminal(pod).then_some(By::Terminal));
-        add(match pod.status.as_ref().and_then(|status| status.pod_ip.as_ref()) {
-            Some(address) => address.parse().ok().map(By::Subnet),
-            None => super::objects::node_of(object).map(|_| By::Unaddressed),
-        });
+        add(pod.status.as_ref().and_then(|status| status.pod_ip.as_ref()?.parse().ok()).map(By::Subnet));
     } else if let Some(volume) = typed::<PersistentVolume>(object) {
         add(volume::claim_ref(volume).and_then(|it| Some(By::Claim(it.namespace.as_ref()?, it.name.as_ref()?))));
         add(VolumeId::of(volume).map(|id| id.unique_name()).as_deref().map(By::Handle));

@@ -15,7 +15,7 @@
 //!
 //! **Invariant:** no two nodes hold the same block (`blocks_are_unique_across_deletions_and_new_leaders`).
 
-use crate::{Config, lag, pod};
+use crate::{Config, lag};
 use api::core::v1::{Node, NodeSpec, Pod};
 use api::{ObjectExt, ObjectMeta};
 use client::{By, Caches, Controller, Key, Now, Plan, Watch, Write};
@@ -188,9 +188,9 @@ impl NodeCidr {
     /// Returns whether a pod may still report an address from the block of a node that was deleted before this process
     /// saw it.
     fn has_unknown_block(&self, caches: &Caches) -> bool {
-        let waiting = caches.related::<Pod>(By::Unaddressed);
-        let mut nodes = waiting.map(|it| pod::node(it));
-        nodes.any(|name| !name.is_empty() && caches.get::<Node>("", name).is_none() && !self.held.contains_key(name))
+        let is_unknown = |name: &&str| !self.held.contains_key(*name) && caches.get::<Node>("", name).is_none();
+        let mut pods = caches.nodes_of_pods().filter(is_unknown).flat_map(|name| caches.pods_on(name));
+        pods.any(|pod| pod.status.as_ref().is_none_or(|status| status.pod_ip.is_none()))
     }
 }
 
@@ -332,6 +332,19 @@ mod tests {
         fake.put(a_node("b", None));
         settle(&mut fake, &mut controller("10.244.0.0/16", 24));
         expect!["b=10.244.255.0/24"].assert_eq(&show(&fake));
+    }
+
+    #[test]
+    fn a_new_node_costs_no_read_of_the_starting_pods_of_others() {
+        let mut fake = Fake::new();
+        fake.put(a_node("a", Some("10.244.0.0/24")));
+        for number in 0..100 {
+            fake.put(a_pod(&format!("p{number}"), "a", None));
+        }
+        fake.put(a_node("b", None));
+        let caches = fake.caches.clone().counting();
+        let plan = controller("10.244.0.0/16", 24).reconcile(&caches, &Key::new("", "b"), now());
+        assert_eq!((plan.writes.len(), caches.reads()), (1, 2));
     }
 
     #[test]
