@@ -73,6 +73,7 @@ macro_rules! codecs {
         impl Decode for $type {
             #[inline(never)]
             fn from_json(json: &[u8]) -> Result<Self, Error> {
+                crate::tally::parsed(json);
                 // Validates UTF-8 once, where `from_slice` would do so for each string.
                 serde_json::from_str(str::from_utf8(json).map_err(Error::custom)?)
             }
@@ -83,6 +84,7 @@ macro_rules! codecs {
             fn to_json(&self) -> Vec<u8> {
                 let mut json = Vec::with_capacity(BUFFER_BYTES);
                 serde_json::to_writer(&mut json, self).expect("all maps of the API have strings as keys");
+                crate::tally::encoded(&json);
                 json
             }
         }
@@ -96,7 +98,9 @@ macro_rules! documents {
         impl Document for $kind {
             #[inline(never)]
             fn write_document(&self, without: &str, out: &mut Vec<u8>) {
+                let start = out.len();
                 crate::document::write(self, without, out).expect("an object is a struct");
+                crate::tally::encoded(&out[start..]);
             }
         }
     )*};

@@ -20,7 +20,8 @@ pub fn write_value(resource: &Resource, object: &Value, out: &mut Vec<u8>) {
     let (empty, mut first) = (Map::new(), true);
     let object = object.as_object().unwrap_or(&empty);
     let metadata = object.get("metadata").and_then(Value::as_object).unwrap_or(&empty);
-    out.extend_from_slice(head(resource).as_bytes());
+    let start = out.len();
+    head_parts(resource).iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
     for (key, value) in metadata.iter().filter(|(key, _)| *key != "resourceVersion") {
         if !std::mem::take(&mut first) {
             out.push(b',');
@@ -33,6 +34,7 @@ pub fn write_value(resource: &Resource, object: &Value, out: &mut Vec<u8>) {
         write_field(key, value, out);
     }
     out.push(b'}');
+    crate::tally::encoded(&out[start..]);
 }
 
 /// Returns the beginning of all documents of a kind, up to the first field of their metadata.

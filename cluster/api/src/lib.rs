@@ -37,6 +37,7 @@ pub mod selector;
 pub mod service;
 pub mod status;
 pub mod table;
+pub mod tally;
 pub mod volume;
 pub mod webhook;
 pub mod yaml;

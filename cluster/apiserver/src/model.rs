@@ -170,14 +170,6 @@ pub fn allows_unconditional_update(target: &Target) -> bool {
     target.custom.is_none() && kinds::allows_unconditional_update(&target.resource)
 }
 
-/// Returns the pod with the Binding applied.
-///
-/// # Errors
-/// 409 if the pod cannot be bound, 422 if the Binding is invalid.
-pub fn bind(resource: &Resource, pod: &Value, binding: &Value, now: Timestamp) -> Result<Value, Status> {
-    kinds::bind(resource, pod, binding, now)
-}
-
 /// Returns the Scale of an object.
 ///
 /// # Errors

@@ -65,6 +65,7 @@ pub fn strict_parse(bytes: &[u8], max_bytes: usize) -> Result<(Value, Vec<String
     if bytes.len() > max_bytes {
         return Err(ParseError::TooLarge { limit: max_bytes });
     }
+    crate::tally::parsed(bytes);
     let mut seen = Seen::default();
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
     let parsed = Strict { seen: &mut seen, depth: 0 }.deserialize(&mut deserializer);

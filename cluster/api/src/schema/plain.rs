@@ -20,6 +20,7 @@ const MAX_FIELDS: usize = 128;
 /// Converts the JSON of an object of type `ty` to the form that upstream would store. Returns `None` if that fails, or
 /// if there is anything to report.
 pub fn decode_plain(ty: &Type, bytes: &[u8]) -> Option<Value> {
+    crate::tally::parsed(bytes);
     let mut seen = Seen::default();
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
     let plain = Plain { kind: &ty.kind, seen: &mut seen, depth: 0 };

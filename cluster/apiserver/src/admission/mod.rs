@@ -263,25 +263,17 @@ fn taint_until_ready(node: &mut Value) {
 }
 
 /// Adds the region and zone labels of its node to a pod that is bound.
-pub fn add_topology_labels(tree: &Tree, pod: &mut Value) {
-    let node = pod.pointer("/spec/nodeName").and_then(Value::as_str).unwrap_or_default();
+pub fn add_topology_labels(tree: &Tree, pod: &mut api::core::v1::Pod) {
+    let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
     let nodes = resource::find("", "Node").expect("Nodes are in the table of resources");
     let stored = tree.get(&keys::object(nodes, "", node)).map(|kv| Stored::of(nodes, kv));
     let Some(node) = stored.and_then(|node| node.pick(&["metadata.labels"]).ok()) else {
         return;
     };
-    let of_node = node.pointer("/metadata/labels");
-    let found = ["topology.kubernetes.io/region", "topology.kubernetes.io/zone"]
-        .into_iter()
-        .filter_map(|label| Some((label.to_owned(), of_node?.get(label)?.clone())));
-    let found: Vec<(String, Value)> = found.collect();
-    if found.is_empty() {
-        return;
-    }
-    if let Some(labels) = map_at(pod, "metadata").map(|metadata| metadata.entry("labels").or_insert_with(|| json!({})))
-        && let Some(labels) = labels.as_object_mut()
-    {
-        labels.extend(found);
+    for label in ["topology.kubernetes.io/region", "topology.kubernetes.io/zone"] {
+        if let Some(value) = node["metadata"]["labels"][label].as_str() {
+            pod.metadata.labels.get_or_insert_default().insert(label.to_owned(), value.to_owned());
+        }
     }
 }
 

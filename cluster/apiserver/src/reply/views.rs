@@ -1,7 +1,7 @@
 //! Parts of objects, for components that watch all objects of a kind but read little of each.
 
 use crate::request::accept::View;
-use crate::storage::stored::{ManagedFields, Stored};
+use crate::storage::stored::Stored;
 use api::Status;
 use api::core::v1::{self, ContainerPort, PodIP};
 use serde::{Deserialize, Serialize};
@@ -22,11 +22,8 @@ pub(super) fn write(view: View, stored: &Stored, out: &mut Vec<u8>) -> Result<bo
 
 /// Returns whether two states are of a pod, and their network views differ only in the version.
 pub fn same_network(before: &Stored, after: &Stored) -> bool {
-    let view = |stored: &Stored| {
-        let mut out = Vec::new();
-        write(View::Network, stored, &mut out).ok()?.then_some(out)
-    };
-    view(&before.at(after.revision)).is_some_and(|before| Some(before) == view(after))
+    let view = |stored: &Stored| stored.read::<Pod>().ok();
+    after.resource.is::<v1::Pod>() && view(before).is_some_and(|before| Some(before) == view(after))
 }
 
 fn write_metadata(stored: &Stored, out: &mut Vec<u8>) -> Result<bool, Status> {
@@ -44,17 +41,18 @@ fn write_metadata(stored: &Stored, out: &mut Vec<u8>) -> Result<bool, Status> {
 }
 
 fn write_network(stored: &Stored, out: &mut Vec<u8>) -> Result<(), Status> {
-    let mut whole = Vec::new();
-    stored.write(ManagedFields::Dropped, &mut whole)?;
-    serde_json::from_slice::<Pod>(&whole)
-        .and_then(|pod| serde_json::to_writer(out, &pod))
-        .map_err(|error| stored.unknown(error))
+    let mut pod: Pod = stored.read()?;
+    if let Some(metadata) = &mut pod.metadata {
+        metadata.resource_version = (stored.revision > 0).then(|| stored.revision.to_string());
+    }
+    crate::storage::stored::write(&pod, out);
+    Ok(())
 }
 
 /// Defines structs that keep the listed fields of a document if it has them, and skip all others.
 macro_rules! projections {
     ($($name:ident { $($(#[$rename:meta])? $field:ident: $type:ty),* })*) => {$(
-        #[derive(Deserialize, Serialize)]
+        #[derive(Deserialize, PartialEq, Serialize)]
         #[serde(rename_all = "camelCase")]
         struct $name {$(
             $(#[$rename])?

@@ -61,7 +61,8 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
     let serving = Arc::clone(&core);
     let answer = move |request: http::Request<_>| {
         let (core, peer) = (Arc::clone(&serving), peer.clone());
-        async move {
+        // The future takes kilobytes, and each future that it is moved into would have room for it twice.
+        Box::pin(async move {
             let (mut response, upgraded) = answer(&core, started, &peer, request.map(BodyExt::boxed_unsync)).await;
             // hyper's own header would show the machine's time in a trial.
             response.headers_mut().entry(http::header::DATE).or_insert_with(|| date(core.now()));
@@ -70,7 +71,7 @@ pub(crate) async fn serve(front: Listener, stream: TcpStream, address: SocketAdd
                 id.set_sensitive(true);
             }
             Answer { ends_by: response.body().ends_by(), response, upgraded }
-        }
+        })
     };
     // A load balancer moves only new connections away from a withdrawn server.
     let withdrawing = Arc::clone(&core);

@@ -13,13 +13,11 @@
 //! them.
 
 use api::codec::{Decode, Document};
-use api::document;
-use api::{Resource, Status};
+use api::scanner::Scanner;
+use api::{Resource, Status, document, tally};
 use bytes::Bytes;
 use memchr::memchr;
-use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
-use std::borrow::Cow;
 use std::fmt;
 use std::io::Write;
 use std::sync::Arc;
@@ -155,7 +153,9 @@ impl Stored {
     /// # Errors
     /// Those of [`Self::write`], and 500 if the object does not have this type.
     pub fn read<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<T, Status> {
-        serde_json::from_slice(self.json()?).map_err(|error| self.unknown(error))
+        let json = self.json()?;
+        tally::parsed(json);
+        serde_json::from_slice(json).map_err(|error| self.unknown(error))
     }
 
     /// Parses the object, without its version.
@@ -181,9 +181,10 @@ impl Stored {
     /// # Errors
     /// Those of [`Self::write`].
     pub fn pick(&self, paths: &[&str]) -> Result<Value, Status> {
-        let mut deserializer = serde_json::Deserializer::from_slice(self.json()?);
-        let picked = Pick(paths).deserialize(&mut deserializer);
-        picked.and_then(|value| deserializer.end().map(|()| value)).map_err(|error| self.unknown(error))
+        let mut scanner = Scanner(self.json()?);
+        tally::parsed(scanner.0);
+        let picked = scanner.pick(paths).ok().filter(|_| scanner.0.is_empty());
+        picked.ok_or_else(|| self.unknown("it is not compact JSON"))
     }
 
     /// Returns the stored bytes.
@@ -215,6 +216,14 @@ impl Stored {
         with_ownership(document_of(&self.resource, object), self.ownership())
     }
 
+    /// Like [`Self::replaced`], for an object that has a type.
+    pub fn replaced_typed<T: Document>(&self, mut object: T) -> Bytes {
+        object.metadata_mut().resource_version = None;
+        let mut document = vec![PLAIN];
+        object.write_document("", &mut document);
+        with_ownership(document, self.ownership())
+    }
+
     /// Returns the status for an object that cannot be read.
     pub fn unknown(&self, why: impl fmt::Display) -> Status {
         mark::sometimes!("stored object of an unknown form");
@@ -244,71 +253,6 @@ pub fn with_ownership(mut document: Vec<u8>, ownership: &[u8]) -> Bytes {
     }
     document.into()
 }
-
-/// A deserializer that reads the fields at some paths and skips everything else.
-struct Pick<'a>(&'a [&'a str]);
-
-impl<'de> DeserializeSeed<'de> for Pick<'_> {
-    type Value = Value;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
-        deserializer.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Pick<'_> {
-    type Value = Value;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("JSON")
-    }
-    // A value that is not an object has no fields below it.
-    fn visit_unit<E>(self) -> Result<Value, E> {
-        Ok(Value::Null)
-    }
-    fn visit_bool<E>(self, _: bool) -> Result<Value, E> {
-        Ok(Value::Null)
-    }
-    fn visit_i64<E>(self, _: i64) -> Result<Value, E> {
-        Ok(Value::Null)
-    }
-    fn visit_u64<E>(self, _: u64) -> Result<Value, E> {
-        Ok(Value::Null)
-    }
-    fn visit_f64<E>(self, _: f64) -> Result<Value, E> {
-        Ok(Value::Null)
-    }
-    fn visit_str<E>(self, _: &str) -> Result<Value, E> {
-        Ok(Value::Null)
-    }
-    fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
-        while access.next_element::<IgnoredAny>()?.is_some() {}
-        Ok(Value::Null)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
-        let mut map = Map::new();
-        while let Some(key) = access.next_key::<Name<'de>>()? {
-            if self.0.contains(&&*key.0) {
-                map.insert(key.0.into_owned(), access.next_value()?);
-                continue;
-            }
-            let below = self.0.iter().filter_map(|path| path.strip_prefix(&*key.0)?.strip_prefix('.'));
-            let below: Vec<&str> = below.collect();
-            if below.is_empty() {
-                access.next_value::<IgnoredAny>()?;
-            } else {
-                map.insert(key.0.into_owned(), access.next_value_seed(Pick(&below))?);
-            }
-        }
-        Ok(Value::Object(map))
-    }
-}
-
-/// The name of a field, borrowed if possible.
-#[derive(serde::Deserialize)]
-#[serde(transparent)]
-struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// Appends a value as JSON.
 pub fn write(value: &impl serde::Serialize, out: &mut Vec<u8>) {

@@ -4,12 +4,11 @@ use crate::admission;
 use crate::admission::attempt::Attempt;
 use crate::admission::caller::Caller;
 use crate::core::{Core, Decision};
-use crate::model;
 use crate::request::body::BINDING;
 use crate::request::route::{Target, find};
 use crate::storage::stored::meta_text;
 use ::admission::Operation;
-use api::Status;
+use api::{Status, kinds};
 use serde_json::Value;
 
 impl Core {
@@ -39,10 +38,10 @@ impl Attempt<'_> {
         let pods = &self.target.resource;
         let stored = find(self.tree, self.target).ok_or_else(|| Status::not_found(pods, &self.target.name))?;
         let (mut txn, binding) = self.begin_subresource(Operation::Create, &BINDING, binding).await?;
-        let mut bound = model::bind(pods, &stored.decode()?, &binding, self.core.now())?;
+        let mut bound = kinds::bind(pods, stored.parse()?, &binding, self.core.now())?;
         admission::add_topology_labels(self.tree, &mut bound);
         txn.expect(self.key(), stored.revision);
-        txn.put(self.key(), stored.replaced(&bound));
+        txn.put(self.key(), stored.replaced_typed(bound));
         Ok(if self.dry_run { Decision::Keep(()) } else { Decision::Write(txn, ()) })
     }
 }

@@ -25,7 +25,7 @@ pub(super) use spec::validate_template;
 
 use super::fields::Field;
 use super::{Kind, amounts, differs, next_generation};
-use crate::codec::{Decode, Encode};
+use crate::codec::Decode;
 use crate::core::v1::{Binding, Pod, PodCondition, PodSpec, PodStatus, PodTemplateSpec};
 use crate::field::{Errors, METADATA, SPEC, list, text};
 use crate::object::seconds;
@@ -230,9 +230,8 @@ fn visit_spec(spec: &mut PodSpec, visit: &mut dyn FnMut(&mut QuantityText)) {
 /// # Errors
 /// 400 or 422 for an invalid binding. 409 if the pod is already bound, being deleted, gated, or does not match the
 /// binding's preconditions; the scheduler then has to re-read the pod.
-pub fn bind(resource: &Resource, pod: &Value, binding: &Value, now: Timestamp) -> Result<Value, Status> {
+pub fn bind(resource: &Resource, mut pod: Pod, binding: &Value, now: Timestamp) -> Result<Pod, Status> {
     let binding = Binding::from_value(binding).map_err(|error| Status::bad_request(error.to_string()))?;
-    let mut pod = Pod::from_value(pod).map_err(Status::internal)?;
     let target = &binding.target;
     let node = text(&target.name).to_owned();
     let mut wrong = Vec::new();
@@ -282,7 +281,7 @@ pub fn bind(resource: &Resource, pod: &Value, binding: &Value, now: Timestamp) -
         }
     }
     set_scheduled(pod.status.get_or_insert_default(), seconds(now));
-    Ok(pod.to_value())
+    Ok(pod)
 }
 
 fn set_scheduled(status: &mut PodStatus, now: Time) {

@@ -3,6 +3,8 @@
 use super::super::tests::{change, check, create, minimal_object, resource, wrong};
 use super::super::{Subresource, bind, row};
 use crate::Timestamp;
+use crate::codec::{Decode, Encode};
+use crate::core::v1::Pod;
 use crate::status::Status;
 use expect_test::{Expect, expect};
 use proptest::prelude::*;
@@ -556,19 +558,22 @@ fn a_pod_is_bound_once() {
         json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": "a"},
         "target": {"kind": "Node", "name": node}})
     };
-    let bound = bind(resource("Pod"), &stored, &to("n"), now).unwrap();
+    let bind = |pod: &Value, node| {
+        bind(resource("Pod"), Pod::from_value(pod).unwrap(), &to(node), now).map(|pod| pod.to_value())
+    };
+    let bound = bind(&stored, "n").unwrap();
     assert_eq!(bound["spec"]["nodeName"], "n");
     assert_eq!(
         bound["status"]["conditions"],
         json!([{"type": "PodScheduled", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z"}])
     );
-    let again = bind(resource("Pod"), &bound, &to("m"), now).unwrap_err();
+    let again = bind(&bound, "m").unwrap_err();
     assert_eq!(again.code, 409);
     assert_eq!(
         again.message,
         r#"Operation cannot be fulfilled on pods/binding "a": pod a is already assigned to node "n""#
     );
-    let nowhere = bind(resource("Pod"), &stored, &to(""), now).unwrap_err();
+    let nowhere = bind(&stored, "").unwrap_err();
     assert_eq!(nowhere.message, r#"Binding "a" is invalid: target.name: Required value"#);
 }
 
