@@ -178,7 +178,7 @@ impl FileSystem for SimDisk {
         self.change_path(path, bytes.len() as u64 + 1, |files| {
             let file = files.tree.file(path, mode)?;
             files.tree.inode_mut(file).mode = mode;
-            files.tree.edit(file, |content| *content = bytes.to_vec());
+            files.tree.edit(file, |content| *content = Arc::new(bytes.to_vec()));
             Ok(())
         })
         .await
@@ -187,7 +187,15 @@ impl FileSystem for SimDisk {
     async fn append(&self, path: &str, bytes: Bytes, mode: u32) -> io::Result<()> {
         self.change_path(path, bytes.len() as u64 + 1, |files| {
             let file = files.tree.file(path, mode)?;
-            files.tree.edit(file, |content| content.extend_from_slice(&bytes));
+            files.tree.edit(file, |content| {
+                // The committed tree may share the content. Its copy has room, so that it is not copied again at once.
+                if Arc::get_mut(content).is_none() {
+                    let mut copy = Vec::with_capacity(content.capacity().max(content.len() + bytes.len()));
+                    copy.extend_from_slice(content);
+                    *content = Arc::new(copy);
+                }
+                Arc::make_mut(content).extend_from_slice(&bytes);
+            });
             Ok(())
         })
         .await

@@ -387,12 +387,12 @@ impl Tree {
     }
 
     /// Changes the content of a file with `edit`.
-    pub(super) fn edit(&mut self, number: u64, edit: impl FnOnce(&mut Vec<u8>)) {
+    pub(super) fn edit(&mut self, number: u64, edit: impl FnOnce(&mut Arc<Vec<u8>>)) {
         let inode = self.inode_mut(number);
         inode.mtime = Timestamp::now();
         let before = inode.length();
         if let Node::File(bytes) = &mut inode.node {
-            edit(Arc::make_mut(bytes));
+            edit(bytes);
         }
         let after = inode.length();
         self.bytes = self.bytes + after - before;
