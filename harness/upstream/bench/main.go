@@ -20,8 +20,11 @@ import (
 	"time"
 )
 
-// The longest step takes six minutes.
-const stepTimeout = 15 * time.Minute
+// The longest step takes six minutes at its default size. A larger one gets this time for each nodesPerTimeout nodes.
+const (
+	stepTimeout     = 15 * time.Minute
+	nodesPerTimeout = 1250
+)
 
 // size is the amount of work in a run.
 type size struct {
@@ -48,6 +51,7 @@ type options struct {
 	steps                []step
 	only                 string  // the one system to run, if any
 	scale                float64 // of the objects and nodes of the step "overload"
+	mostNodes            int     // that -nodes asks for
 }
 
 // counts is a flag with positive numbers, separated by commas.
@@ -122,6 +126,7 @@ func parse() (*options, error) {
 	if o.only = map[string]string{"seaworthy": seaworthy, "kubernetes": kubernetes}[*system]; o.only == "" && *system != "" {
 		return nil, fmt.Errorf("unknown system %q; see `cargo benchmark --help`", *system)
 	}
+	o.mostNodes = slices.Max(nodeCounts.or(1))
 	var known bool
 	if o.size, known = sizes[*sizeName]; !known {
 		return nil, fmt.Errorf("unknown size %q; see `cargo benchmark --help`", *sizeName)

@@ -27,7 +27,7 @@ type run struct {
 }
 
 func (r *run) execute(ctx context.Context, step func(*run) error) error {
-	limit := stepTimeout * time.Duration(max(r.scale, 1))
+	limit := stepTimeout * time.Duration(max(r.scale, float64(r.mostNodes)/nodesPerTimeout, 1))
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not finished after %v", limit))
 	defer cancel()
 	r.ctx, r.fail = context.WithCancelCause(ctx)
