@@ -151,6 +151,23 @@ mod tests {
     }
 
     #[test]
+    fn only_a_run_that_chooses_no_trials_is_a_quick_one() {
+        let scenario = |line: &str| {
+            let matches = Cli::command().get_matches_from(["cargo trial"].into_iter().chain(line.split(' ')));
+            matches.subcommand().unwrap().1.get_one::<String>("scenario").unwrap().clone()
+        };
+        for line in ["run", "run --jobs 1 --json"] {
+            assert_eq!(scenario(line), "squall", "{line}");
+        }
+        for line in
+            ["run --seed 7", "run --seeds 4", "run --nodes 5", "run --pods 9", "run --rate 2", "replay --seed 7"]
+        {
+            assert_eq!(scenario(line), "deployments", "{line}");
+        }
+        assert_eq!(scenario("run --seed 7 --scenario store"), "store");
+    }
+
+    #[test]
     fn wrong_usage_is_refused_with_code_2() {
         let wrong: [&[&str]; 17] = [
             &["run", "--shard", "4/4"],

@@ -51,9 +51,14 @@ pub fn this_program() -> anyhow::Result<PathBuf> {
     std::env::current_exe().context("cannot find the path of this program")
 }
 
+/// Returns whether this is an optimised build.
+pub fn is_optimised() -> bool {
+    !matches!(env!("SEATRIAL_OPT_LEVEL"), "0" | "1")
+}
+
 /// Recommends the optimised build if this one is not optimised. Used by commands whose results depend on speed.
 pub fn warn_if_unoptimised() {
-    if matches!(env!("SEATRIAL_OPT_LEVEL"), "0" | "1") {
+    if !is_optimised() {
         let is_checkout = crate::invocation::command() == crate::invocation::ALIAS;
         let remedy = if is_checkout { "use `cargo trial-optimised`" } else { "install it with `--profile trial`" };
         eprintln!("note: this build is quick to compile and slow to run; for full speed {remedy}");

@@ -2,8 +2,8 @@
 //!
 //! At each rate, every seed runs three times, one trial at a time, in a worker process. The first run has only the
 //! checkers on, and gives the result. The second, called quiet, has almost no load and no faults, and is the baseline.
-//! The third has the profiler on, which shows where the time goes but adds overhead. For several cluster sizes, a final
-//! table shows the scaling. Absolute figures depend on the machine; the ratios do not.
+//! The third has the profiler on, which shows where the time goes and counts the work, but adds overhead. For several
+//! cluster sizes, a final table shows the scaling. Absolute times depend on the machine; ratios and counts do not.
 
 use anstream::println;
 use anyhow::anyhow;
@@ -16,6 +16,7 @@ use std::time::Duration;
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Style};
+use trials::cost::{self, Counts};
 use trials::machine;
 use trials::setting::{DEFAULT_SCENARIO, Setting};
 use trials::trial::{self, seconds};
@@ -26,7 +27,7 @@ const QUIET_RATE: u32 = 1;
 /// Operations per simulated second at which a store is measured.
 const STORE_RATES: [u32; 2] = [30, 300];
 
-/// Minimum share of CPU time that is listed separately. Smaller ones are summed, as there are two dozen kinds of task.
+/// Minimum share of a task that is listed separately. Smaller ones are summed, as there are two dozen kinds of task.
 const SHOWN_SHARE: f64 = 0.005;
 
 #[derive(Debug, Args)]
@@ -104,6 +105,13 @@ struct BenchResult {
     asked_most: Vec<(String, f64)>,
     /// Shares of CPU time by purpose, the largest first; they add up to 1.
     shares: Vec<(String, f64)>,
+    /// Revisions of the store, over all seeds like the counts below.
+    writes_per_simulated_s: f64,
+    /// Counts of work by its unit, such as `steps` or `parsed bytes`.
+    work_per_simulated_s: BTreeMap<String, f64>,
+    work_per_write: BTreeMap<String, f64>,
+    /// Shares of the steps by task, the largest first.
+    steps_by_task: Vec<(String, f64)>,
 }
 
 /// A trial for a worker to run.
@@ -127,6 +135,8 @@ pub struct TrialCost {
     checkers_ns: u64,
     /// CPU time by task name; empty without the profiler.
     tasks_ns: BTreeMap<String, u64>,
+    /// Empty without the profiler.
+    counts: Counts,
 }
 
 impl TrialCost {
@@ -235,6 +245,13 @@ fn measure(config: &Config, seeds: u64, progress: &mut Progress) -> anyhow::Resu
     let (mut trials, mut quiets, profiled) = (trials?, quiets?, profiled?);
     let peak_bytes = trials.iter().map(|cost| cost.peak_bytes).max().unwrap_or(0);
     let shares = shares(&profiled);
+    let counted_s = seconds(profiled.iter().map(|it| it.simulated_ns).sum());
+    let writes = profiled.iter().map(|it| it.counts.writes).sum::<u64>() as f64;
+    let work = sums(profiled.iter().map(|it| &it.counts.work));
+    let work_per =
+        |units: f64| work.iter().map(|(name, count)| (name.clone(), *count as f64 / units.max(1.0))).collect();
+    let steps = sums(profiled.iter().map(|it| &it.counts.steps));
+    let all_steps = steps.values().sum();
     let by_ratio = |a: &TrialCost, b: &TrialCost| a.ratio().total_cmp(&b.ratio());
     trials.sort_by(by_ratio);
     quiets.sort_by(by_ratio);
@@ -263,7 +280,20 @@ fn measure(config: &Config, seeds: u64, progress: &mut Progress) -> anyhow::Resu
         quiet_simulated_per_cpu_s: quiet.ratio(),
         times_quiet: quiet.ratio() / median.ratio(),
         shares,
+        writes_per_simulated_s: writes / counted_s,
+        work_per_simulated_s: work_per(counted_s),
+        work_per_write: work_per(writes),
+        steps_by_task: parts_of(steps, all_steps),
     })
+}
+
+/// Adds up the counts of each name.
+fn sums<'a>(all: impl Iterator<Item = &'a BTreeMap<String, u64>>) -> BTreeMap<String, u64> {
+    let mut sums = BTreeMap::new();
+    for (name, count) in all.flatten() {
+        *sums.entry(name.clone()).or_default() += count;
+    }
+    sums
 }
 
 /// Runs the trials one after the other, and returns the cost of each, in order.
@@ -289,7 +319,7 @@ fn measure_once(job: &Job) -> TrialCost {
     machine::reset_peak();
     let begun_ns = machine::cpu_ns();
     let trial = storms::trial(job.config.clone(), job.seed);
-    let judged = trial::judged(storms::Trial { profile: job.profile, ..trial });
+    let (judged, counts) = if job.profile { cost::counted(trial) } else { (trial::judged(trial), Counts::default()) };
     let cpu_ns = machine::cpu_ns() - begun_ns;
     let record = &judged.record;
     let profile = judged.cost.profile.iter();
@@ -303,6 +333,7 @@ fn measure_once(job: &Job) -> TrialCost {
         peak_bytes: machine::peak_bytes(),
         checkers_ns: judged.checkers_ns,
         tasks_ns: profile.map(|(name, cost)| ((*name).to_owned(), cost.cpu_ns)).collect(),
+        counts,
     }
 }
 
@@ -318,13 +349,9 @@ const SHOWN_REQUESTS: usize = 20;
 
 /// Returns the shares of CPU time over all seeds: those of tasks by name, of the checkers, and of everything else.
 fn shares(profiled: &[TrialCost]) -> Vec<(String, f64)> {
-    let mut spent: BTreeMap<String, u64> = BTreeMap::new();
-    for cost in profiled {
-        *spent.entry("checkers".to_owned()).or_default() += cost.checkers_ns;
-        for (name, cpu_ns) in &cost.tasks_ns {
-            *spent.entry(format!("task {name}")).or_default() += cpu_ns;
-        }
-    }
+    let tasks = sums(profiled.iter().map(|cost| &cost.tasks_ns));
+    let mut spent: BTreeMap<_, _> = tasks.into_iter().map(|(name, cpu_ns)| (format!("task {name}"), cpu_ns)).collect();
+    spent.insert("checkers".to_owned(), profiled.iter().map(|cost| cost.checkers_ns).sum());
     shares_of(spent, profiled.iter().map(|cost| cost.cpu_ns).sum())
 }
 
@@ -371,10 +398,16 @@ fn describe(it: &BenchResult) -> String {
         lines.push("  API requests by client, as counted by the servers running at the end:".to_owned());
         lines.extend(it.asked_most.iter().map(|(what, share)| percent(what, *share)));
     }
-    lines.push("  CPU time by task:".to_owned());
-    let (describe, small): (Vec<_>, Vec<_>) = it.shares.iter().partition(|(_, share)| *share >= SHOWN_SHARE);
-    lines.extend(describe.iter().map(|(name, share)| percent(name, *share)));
-    lines.push(percent(&format!("{} more", small.len()), small.iter().map(|(_, share)| share).sum()));
+    lines.push(format!("  Work per simulated second, and per write ({:.1} a second):", it.writes_per_simulated_s));
+    for ((name, per_second), per_write) in it.work_per_simulated_s.iter().zip(it.work_per_write.values()) {
+        lines.push(format!("  {per_second:11.0} {per_write:10.1}  {name}"));
+    }
+    for (title, shares) in [("Steps", &it.steps_by_task), ("CPU time", &it.shares)] {
+        lines.push(format!("  {title} by task:"));
+        let (large, small): (Vec<_>, Vec<_>) = shares.iter().partition(|(_, share)| *share >= SHOWN_SHARE);
+        lines.extend(large.iter().map(|(name, share)| percent(name, *share)));
+        lines.push(percent(&format!("{} more", small.len()), small.iter().map(|(_, share)| share).sum()));
+    }
     lines.join("\n")
 }
 

@@ -6,6 +6,7 @@ mod applications;
 mod baseline;
 mod campaigns;
 mod commands;
+mod counts;
 mod docs;
 mod drill;
 mod lasting;

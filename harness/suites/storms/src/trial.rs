@@ -3,7 +3,7 @@
 use faults::{Ns, Schedule};
 use record::{Config, Record};
 use serde::{Deserialize, Serialize};
-use simulator::{DiskLies, Panicked, TaskCost};
+use simulator::{DiskLies, Panicked, TaskCost, World};
 use std::collections::BTreeMap;
 
 /// Nanoseconds in a second.
@@ -54,8 +54,26 @@ pub struct Cost {
     pub cpu_ns: u64,
     /// Number of events of the simulated network: arrived packets and bursts, handshakes, retransmissions and the like.
     pub network_events: u64,
+    /// Bytes that programs wrote to streams.
+    pub network_bytes: u64,
+    /// The JSON of API objects that all hosts parsed and encoded.
+    pub json: api::tally::Tally,
     /// Cost of each kind of task, by name, if it was measured.
     pub profile: BTreeMap<&'static str, TaskCost>,
+}
+
+impl Cost {
+    /// Returns the cost so far of the simulation that runs on this thread.
+    pub(crate) fn of(world: &World) -> Self {
+        let network = world.stats().network;
+        Self {
+            cpu_ns: thread_cpu_ns(),
+            network_events: network.events,
+            network_bytes: network.bytes,
+            json: api::tally::of_this_thread(),
+            profile: world.profile(),
+        }
+    }
 }
 
 /// Returns the record of a trial before it runs.

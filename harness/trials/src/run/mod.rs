@@ -4,14 +4,15 @@
 
 mod both;
 
-use crate::machine;
 use crate::report::{Trials, is_record, move_earlier_records};
-use crate::setting::{Backend, Setting};
+use crate::setting::{Backend, DEFAULT_SCENARIO, Setting};
 use crate::trial::{self, BUILD, CRASH, JudgedTrial};
+use crate::{cost, machine};
 use anyhow::Context;
 use campaign::trial::RunSummary;
 use campaign::{Campaign, Exit, Flags, Limit, Outcome, Results, Runner, Settings, Suite, Verdict, usage};
 use clap::Args;
+use clap::builder::ArgPredicate;
 use faults::matrix;
 use record::{Config, Record};
 use reports::{Previous, Seeds, Summary, Timeline};
@@ -21,16 +22,35 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Number of trials without `--seeds` and `--seed`: a minute's work on two cores.
+/// Number of trials without `--seeds` and `--seed`.
 pub const DEFAULT_SEEDS: u64 = 4;
+
+/// The scenario of a run that chooses neither seeds nor a size. Its trials take about a minute on two slow cores in the
+/// development build, where those of the default scenario take many minutes.
+const QUICK_SCENARIO: &str = "squall";
+
+/// The options that choose seeds or a size. They refer to the same default scenario in every command.
+const CHOICES: [&str; 5] = ["seed", "seeds", "nodes", "pods", "rate"];
+
+fn with_quick_default(scenario: clap::Arg) -> clap::Arg {
+    let options = CHOICES.map(|name| format!("--{name}")).join(", ");
+    let help = scenario.get_help().map(ToString::to_string).unwrap_or_default();
+    scenario
+        .default_value(QUICK_SCENARIO)
+        .default_value_ifs(CHOICES.map(|name| (name, ArgPredicate::IsPresent, DEFAULT_SCENARIO)))
+        .hide_default_value(true)
+        .help(format!("{help} [default: {QUICK_SCENARIO}, or {DEFAULT_SCENARIO} with any of {options}]"))
+}
 
 /// Run a simulated cluster under random faults for each seed, and check the guarantees
 #[derive(Debug, Args)]
-#[command(mut_arg("out", |it| it.default_value("target/trials")))]
+#[command(mut_arg("out", |it| it.default_value("target/trials")), mut_arg("scenario", with_quick_default))]
 #[command(after_help = "\
 Examples:
-  # Four standard trials of a whole orchestrator, seeds 1 to 4
+  # Four short trials of a small cluster, seeds 1 to 4
   cargo trial run
+  # Four standard trials: 13 hosts and 100 pods for ten minutes
+  cargo trial-optimised run --scenario deployments
   # One fault of each type, and the loss of a node
   cargo trial run --scenario self-healing
   # Every fault that can last, on every role, never ended
@@ -174,6 +194,8 @@ fn run_config(arguments: &Run, config: Config, flags: &Flags) -> anyhow::Result<
     };
     if !suite.for_board {
         move_earlier_records(&flags.out)?;
+        let trials = (suite.seeds.end - suite.seeds.start).div_ceil(flags.shard.unwrap_or_default().count);
+        anstream::eprintln!("{}", cost::announcement(&suite.config, trials, campaign::jobs(flags.jobs)));
     }
     let totals = runner.run(&mut suite)?;
     let mut trials = suite.trials(&runner.campaign);

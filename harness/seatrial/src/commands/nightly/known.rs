@@ -3,6 +3,7 @@
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
+use std::time::Duration;
 
 const BUILT_IN: &str = include_str!("../../../regressions.toml");
 
@@ -39,10 +40,22 @@ pub fn read(path: &Path) -> anyhow::Result<Vec<Known>> {
     known.with_context(|| format!("cannot read {} as the {FILE} of a night", path.display()))
 }
 
-/// Adds the built-in seeds of the scenarios that `runs` accepts to `known`, and removes duplicates.
-pub fn with_built_in(known: Vec<Known>, runs: impl Fn(&str) -> bool) -> Vec<Known> {
-    let built_in = parse(BUILT_IN).expect("a test reads regressions.toml");
-    distinct(built_in.into_iter().filter(|it| runs(&it.scenario)).chain(known).collect())
+/// Returns the seeds of `regressions.toml`.
+pub fn built_in() -> Vec<Known> {
+    parse(BUILT_IN).expect("a test reads regressions.toml")
+}
+
+/// Splits seeds into those whose costs fit into `budget` together, and the others. The seed that has the first turn
+/// depends on `night`, so that nights take turns with those that do not all fit.
+pub fn within(
+    mut seeds: Vec<Known>,
+    night: u64,
+    mut budget: Duration,
+    cost: impl Fn(&Known) -> Duration,
+) -> (Vec<Known>, Vec<Known>) {
+    let first = night.checked_rem(seeds.len() as u64).unwrap_or(0);
+    seeds.rotate_left(first as usize);
+    seeds.into_iter().partition(|seed| budget.checked_sub(cost(seed)).map(|left| budget = left).is_some())
 }
 
 fn parse(text: &str) -> anyhow::Result<Vec<Known>> {
@@ -70,7 +83,7 @@ mod tests {
 
     #[test]
     fn every_known_seed_has_a_scenario_and_a_reason() {
-        let all = with_built_in(Vec::new(), |_| true);
+        let all = built_in();
         assert!(!all.is_empty());
         for Known { scenario, seed, reason } in all {
             assert!(
@@ -79,5 +92,16 @@ mod tests {
             );
             assert!(reason.trim().len() > 20, "seed {seed} of {scenario} is here for no reason");
         }
+    }
+
+    #[test]
+    fn nights_take_turns_with_the_seeds_that_do_not_all_fit() {
+        let seeds = [1, 6, 7, 11].map(|seed| Known { scenario: "squall".into(), seed, reason: String::new() });
+        let fitting = |night| {
+            let (fitting, _) =
+                within(seeds.to_vec(), night, Duration::from_secs(10), |it| Duration::from_secs(it.seed));
+            Vec::from_iter(fitting.iter().map(|it| it.seed))
+        };
+        assert_eq!([0, 1, 2, 3].map(fitting), [[1, 6], [6, 1], [7, 1], [1, 6]]);
     }
 }

@@ -58,9 +58,9 @@ Examples:
     --scenario store,workloads/scenarios/blackout.toml
 
 A run begins with a canary: a trial on disks that lose synced data, which must fail. If it passes, the testbed is \
-broken: nothing else runs, and the exit code is 1. Next come the seeds in harness/seatrial/regressions.toml, then \
-new ones. The scenario `squall` is a short trial of a small cluster. In `lasting-faults`, each seed is a cell of the \
-matrix of faults that never end.
+broken: nothing else runs, and the exit code is 1. Next come as many seeds of \
+harness/seatrial/regressions.toml as fit into a tenth of the time, then new ones. The scenario `squall` is a short \
+trial of a small cluster. In `lasting-faults`, each seed is a cell of the matrix of faults that never end.
 
 The results are in DIR/index.html and DIR/summary.md. Failures set the exit code, as for `run`. Leads, which are \
 alarms that may be harmless, and changes from the baseline do not. See docs/testbed/nightly.md.")]
@@ -94,6 +94,10 @@ pub struct Nightly {
 pub const NIGHTS: u64 = 1 << 32;
 
 impl Nightly {
+    fn time(&self) -> Duration {
+        Duration::from_secs(self.minutes * 60)
+    }
+
     fn scripts<'a>(&'a self, baseline: Option<&'a Baseline>) -> NightScripts<'a> {
         NightScripts {
             out: &self.flags.out,
@@ -116,7 +120,7 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     let scripts = arguments.scripts(baseline.as_ref());
     scripts.check().map_err(usage)?;
     let earlier = flags.retry.as_deref().map(known::read).transpose().map_err(usage)?.unwrap_or_default();
-    let trials = NightTrials::new(&arguments.scenario, seed, earlier, flags).map_err(usage)?;
+    let trials = NightTrials::new(&arguments.scenario, seed, earlier, arguments.time(), flags).map_err(usage)?;
     let command = format!("{NAME} --seed {seed} --minutes {minutes}");
     let has_scripts = arguments.scenario.iter().any(|it| it == scripts::NAME);
     let settings = Settings::new(&command)
@@ -180,7 +184,7 @@ fn run_parts(
     runner: &mut Runner,
 ) -> anyhow::Result<()> {
     let begun = Instant::now();
-    let whole = Duration::from_secs(arguments.minutes * 60);
+    let whole = arguments.time();
     let for_mutants = whole * u32::from(arguments.mutants) / 100;
     let has_scripts = arguments.scenario.iter().any(|it| it == scripts::NAME);
     let for_scripts = has_scripts.then(|| (whole - for_mutants) / (trials.configs().len() as u32 + 1));

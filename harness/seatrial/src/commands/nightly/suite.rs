@@ -16,10 +16,13 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 use trials::run::{Job, Storms};
 use trials::setting::Setting;
-use trials::trial;
+use trials::{cost, trial};
 
 /// Size of the seed range of one nightly run: more seeds than it can try.
 pub const SEEDS_PER_NIGHT: u64 = 1 << 20;
+
+/// Share of the CPU time that old seeds may be expected to take. New ones find more.
+const OLD_SEEDS_SHARE: f64 = 0.1;
 
 /// The index of a scenario, and a seed.
 type Case = (usize, u64);
@@ -34,6 +37,8 @@ pub struct NightTrials {
     shares: Rc<RefCell<Vec<Share>>>,
     running: BTreeMap<Case, Instant>,
     known: Vec<Case>,
+    /// The built-in seeds for which this night has no time.
+    left_out: Vec<Known>,
     /// The known seeds of scripts.
     pub known_scripts: Vec<u64>,
     pub retried: Retried,
@@ -71,8 +76,14 @@ fn next_case(shares: &mut [Share]) -> Option<Case> {
 
 impl NightTrials {
     /// Plans the trials of the nightly run with the seed `night`. `earlier` lists the seeds that failed in the previous
-    /// run.
-    pub fn new(names: &[String], night: u64, earlier: Vec<Known>, flags: &Flags) -> Result<Self, String> {
+    /// run. They all run, and the built-in seeds fill up their share of the `whole` time.
+    pub fn new(
+        names: &[String],
+        night: u64,
+        earlier: Vec<Known>,
+        whole: Duration,
+        flags: &Flags,
+    ) -> Result<Self, String> {
         let suite = |name: &str| {
             let config = trial::config(&Setting { scenario: name.to_owned(), ..Setting::default() })?;
             let out = flags.out.join(subdirectory(&config.scenario));
@@ -85,8 +96,17 @@ impl NightTrials {
         let fresh = scenarios.len();
         let mut known = Vec::new();
         let mut known_scripts = Vec::new();
-        let all = known::with_built_in(earlier.clone(), |scenario| names.contains(scenario));
-        for Known { scenario, seed, .. } in all.into_iter().filter(|it| flags.shard.unwrap_or_default().has(it.seed)) {
+        let is_ours = |it: &Known| flags.shard.unwrap_or_default().has(it.seed);
+        let cost = |it: &Known| suite(&it.scenario).map_or(Duration::ZERO, |it| cost::expected_cpu(&it.config));
+        let retried: Vec<Known> = earlier.iter().filter(|it| is_ours(it)).cloned().collect();
+        let is_retried =
+            |it: &Known| retried.iter().any(|other| (&other.scenario, other.seed) == (&it.scenario, it.seed));
+        let mut built_in = known::built_in();
+        built_in.retain(|it| names.contains(&*it.scenario) && is_ours(it) && !is_retried(it));
+        let share = whole.mul_f64(OLD_SEEDS_SHARE * campaign::jobs(flags.jobs) as f64).min(whole);
+        let budget = retried.iter().map(cost).fold(share, Duration::saturating_sub);
+        let (fitting, left_out) = known::within(built_in, night, budget, cost);
+        for Known { scenario, seed, .. } in known::distinct([retried, fitting].concat()) {
             if scenario == scripts::NAME {
                 known_scripts.push(seed);
                 continue;
@@ -108,6 +128,7 @@ impl NightTrials {
             shares: Rc::new(RefCell::new(shares)),
             running: BTreeMap::new(),
             known,
+            left_out,
             known_scripts,
             retried: Retried(earlier),
             time: Duration::ZERO,
@@ -120,7 +141,7 @@ impl NightTrials {
         self.scenarios.iter().take(self.fresh).map(|it| &it.config).collect()
     }
 
-    /// Runs all known seeds, and fresh ones until the time is over.
+    /// Runs the known seeds, and fresh ones until the time is over.
     ///
     /// # Errors
     /// Fails if the machine cannot start workers.
@@ -130,6 +151,10 @@ impl NightTrials {
         }
         let names: Vec<&str> = self.scenarios.iter().map(|it| it.config.scenario.as_str()).collect();
         runner.output.line(&format!("running trials of {} for {} s", names.join(", "), time.as_secs()));
+        if !self.left_out.is_empty() {
+            let seeds = Vec::from_iter(self.left_out.iter().map(|it| format!("{} of {}", it.seed, it.scenario)));
+            runner.output.line(&format!("old seeds that do not fit into a tenth of the time: {}", seeds.join(", ")));
+        }
         self.time = time;
         let known = std::mem::take(&mut self.known);
         runner.run_with(self, known).map(drop)
@@ -225,12 +250,26 @@ mod tests {
             let known =
                 known.map(|(scenario, seed)| Known { scenario: scenario.into(), seed, reason: "a test".into() });
             let flags = Flags { shard: Some(Shard { index: 0, count: 2 }), ..Flags::default() };
-            NightTrials::new(&["busy".to_owned()], night, known.into(), &flags).unwrap()
+            NightTrials::new(&["busy".to_owned()], night, known.into(), Duration::ZERO, &flags).unwrap()
         };
         assert_eq!(plan(3).known_scripts, [4]);
         assert_eq!(plan(3).known, [(1, 450)]);
         let fresh = |night| plan(night).cases().take(50).collect::<BTreeSet<Case>>();
         assert_eq!(fresh(3).iter().filter(|(position, _)| *position == 0).count(), 50);
         assert!(fresh(3).is_disjoint(&fresh(4)));
+    }
+
+    #[test]
+    fn a_short_night_leaves_out_built_in_seeds_but_no_retried_one() {
+        let names = ["squall", "deployments"].map(String::from);
+        let flags = Flags { jobs: Some(2), ..Flags::default() };
+        let plan = |minutes: u64, earlier| {
+            let night = NightTrials::new(&names, 1, earlier, Duration::from_secs(minutes * 60), &flags).unwrap();
+            (Vec::from_iter(night.known.iter().map(|(_, seed)| *seed)), night.left_out.len())
+        };
+        assert_eq!(plan(5, vec![]), (vec![450], 2));
+        assert_eq!(plan(600, vec![]), (vec![701, 7013, 450], 0));
+        let retried = Known { scenario: "deployments".into(), seed: 701, reason: "a test".into() };
+        assert_eq!(plan(5, vec![retried]), (vec![701], 2));
     }
 }

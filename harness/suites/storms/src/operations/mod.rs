@@ -31,7 +31,7 @@ pub(crate) use plan::draw;
 
 use crate::listener::{self, CommonEvent};
 use crate::log::Log;
-use crate::trial::{Cost, Outcome, SECOND, Trial, empty_record, panic_record, thread_cpu_ns};
+use crate::trial::{Cost, Outcome, SECOND, Trial, empty_record, panic_record};
 use administrator::Administrator;
 use record::{Config, Record, Step};
 use rt::lock;
@@ -90,8 +90,7 @@ pub(crate) async fn run(world: World, trial: Trial, steps: Vec<Step>) -> Outcome
     strikes.iter_mut().for_each(|strike| strike.until_ns = strike.until_ns.min(ended_ns));
     let panics = world.panics().iter().map(panic_record).collect();
     let record = Record { happenings, strikes, marks, ended_ns, log_hash, checkpoints, panics, ..empty_record(&trial) };
-    let cost = Cost { cpu_ns: thread_cpu_ns(), network_events: world.stats().network.events, profile: world.profile() };
-    Outcome { record, log, cost }
+    Outcome { record, log, cost: Cost::of(&world) }
 }
 
 async fn checkpoints(shell: Arc<Shell>) {

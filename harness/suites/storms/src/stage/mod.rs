@@ -28,7 +28,7 @@ use crate::stage::mirror::Mirror;
 use crate::stage::nodes::Nodes;
 use crate::stage::processes::first_program;
 use crate::storm::{HostStates, Storm};
-use crate::trial::{Cost, Outcome, SECOND, Swerve, Trial, empty_record, panic_record, thread_cpu_ns};
+use crate::trial::{Cost, Outcome, SECOND, Swerve, Trial, empty_record, panic_record};
 use crate::view::ViewFault;
 use faults::storm::{Sign, Turn};
 use faults::{FaultAction, Ns, Schedule, Target};
@@ -589,9 +589,7 @@ impl Stage {
             panics: self.world.panics().iter().map(panic_record).collect(),
             ..record
         };
-        let network_events = self.world.stats().network.events;
-        let cost = Cost { cpu_ns: thread_cpu_ns(), network_events, profile: self.world.profile() };
-        Outcome { record, log: seen.log, cost }
+        Outcome { record, log: seen.log, cost: Cost::of(&self.world) }
     }
 }
 
