@@ -37,16 +37,12 @@ pub fn write_value(resource: &Resource, object: &Value, out: &mut Vec<u8>) {
     crate::tally::encoded(&out[start..]);
 }
 
-/// Returns the beginning of all documents of a kind, up to the first field of their metadata.
-pub fn head(resource: &Resource) -> String {
-    head_parts(resource).concat()
-}
-
-/// Returns the rest of a document if it begins with the [`head`] of this resource.
+/// Returns the rest of a document if it begins with the head of this resource.
 pub fn after_head<'a>(resource: &Resource, json: &'a [u8]) -> Option<&'a [u8]> {
     head_parts(resource).iter().try_fold(json, |rest, part| rest.strip_prefix(part.as_bytes()))
 }
 
+/// Returns the beginning of all documents of a kind, up to the first field of their metadata.
 fn head_parts(resource: &Resource) -> [&str; 7] {
     let Resource { group, version, kind, .. } = resource;
     let slash = if group.is_empty() { "" } else { "/" };

@@ -250,7 +250,8 @@ impl PartialOrd for dyn Names + '_ {
 /// Same order as that of [`Id`].
 impl Ord for dyn Names + '_ {
     fn cmp(&self, other: &Self) -> Ordering {
-        let (ours, theirs) = (self.names(), other.names());
+        let ours = self.names();
+        let theirs = other.names();
         // Some processors take hundreds of cycles to compare an empty string that has no allocation.
         if ours.0.is_empty() && theirs.0.is_empty() { ours.1.cmp(theirs.1) } else { ours.cmp(&theirs) }
     }
