@@ -1,6 +1,7 @@
 //! Decides when the faults of a schedule are injected into real hosts. Does no I/O.
 //!
-//! A fault lasts until the hosts have reported that it is healed, which may be later than the schedule says.
+//! A fault lasts until the hosts have reported that it is healed, which may be later than the schedule says. A wipe
+//! lasts until its server votes again, because it is no part of a majority before, or else until the faults end.
 //!
 //! **Invariant:** a disk is wiped only after the last wiped server votes again (`one_disk_is_wiped_at_a_time`).
 
@@ -20,6 +21,7 @@ const MIN_WIPE_NS: Ns = SECOND;
 /// The faults of a trial.
 pub(crate) struct Storm {
     faults: faults::Storm<Vec<(usize, Action)>>,
+    faults_ns: Ns,
     victims: Victims,
     /// [`State::voters`] at the last wipe.
     wiped_among: RefCell<Vec<u64>>,
@@ -47,7 +49,7 @@ pub(crate) struct Injection {
 impl Storm {
     pub(crate) fn new(schedule: &Schedule, victims: Victims, faults_ns: Ns) -> Self {
         let faults = faults::Storm::new(schedule, victims.placement.topology(), faults_ns);
-        Self { faults, victims, wiped_among: RefCell::default() }
+        Self { faults, faults_ns, victims, wiped_among: RefCell::default() }
     }
 
     /// Schedules the faults that waited for this event.
@@ -59,8 +61,9 @@ impl Storm {
 
     /// Ends the faults that are healed, and returns those that are due.
     pub(crate) fn advance(&mut self, now_ns: Ns, state: &State<'_>) -> Vec<Injection> {
-        let turns =
-            self.faults.advance(now_ns, &Machines { state, victims: &self.victims, wiped_among: &self.wiped_among });
+        let is_over = now_ns >= self.faults_ns;
+        let machines = Machines { state, victims: &self.victims, wiped_among: &self.wiped_among, is_over };
+        let turns = self.faults.advance(now_ns, &machines);
         let injection = |turn| match turn {
             Turn::Struck(strike) => {
                 let Active { fault, effect, .. } = self.faults.active().get(&strike.fault)?;
@@ -104,6 +107,8 @@ struct Machines<'a> {
     state: &'a State<'a>,
     victims: &'a Victims,
     wiped_among: &'a RefCell<Vec<u64>>,
+    /// True after the fault phase.
+    is_over: bool,
 }
 
 impl Cluster for Machines<'_> {
@@ -131,7 +136,8 @@ impl Cluster for Machines<'_> {
     }
 
     fn end(&self, active: &Active<Self::Effect>, _: &mut Strike) -> bool {
-        !self.state.unhealed.contains(&active.fault.id)
+        let is_rejoining = active.fault.kind == Kind::DiskWipe && *self.wiped_among.borrow() == self.state.voters;
+        !self.state.unhealed.contains(&active.fault.id) && (self.is_over || !is_rejoining)
     }
 }
 
@@ -171,6 +177,18 @@ mod tests {
         let mut wipes =
             |now_ns, voters: &[u64]| storm.advance(now_ns, &State { voters: voters.into(), ..calm() }).len();
         assert_eq!([wipes(10, &[]), wipes(20, &[1, 2, 3]), wipes(30, &[1, 2, 3]), wipes(40, &[2, 3, 4])], [0, 1, 0, 1]);
+    }
+
+    #[test]
+    fn a_wipe_lasts_until_its_server_votes_again_or_the_faults_end() {
+        let what = FaultAction::Membership { target: Target::Member(1), fault: MembershipFault::Wipe };
+        for (later, until_ns) in [([1, 3, 4], 50), ([1, 2, 3], 100)] {
+            let mut storm = storm(Kind::DiskWipe, &what, &[Trigger::At(10)]);
+            for (now_ns, voters) in [(10, [1, 2, 3]), (20, [1, 2, 3]), (50, later), (100, later)] {
+                storm.advance(now_ns, &State { voters: voters.into(), ..calm() });
+            }
+            assert_eq!(storm.into_strikes()[0].until_ns, until_ns);
+        }
     }
 
     #[test]
