@@ -502,7 +502,7 @@ enum Ended {
 impl Informer {
     fn new(client: Client, shared: Arc<InformerState>, requests: Arc<Requests>, followed: Followed) -> Self {
         let Followed { codec, field_selector } = followed;
-        let client = if codec.is_brief { client.with_controllers_view() } else { client };
+        let client = if codec.is_brief { client.with_controllers_view() } else { client }.taking_turns();
         let random = rt::random::stream("informer");
         let backoff = Backoff::new(BASE_RETRY_DELAY, MAX_RETRY_DELAY);
         let journal = client.journals.as_ref().map(|journals| {

@@ -57,6 +57,7 @@ struct Shared {
     failures: Failures,
     state: Mutex<State>,
     changed: Notify,
+    turn: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -98,7 +99,13 @@ impl Servers {
     }
 
     fn create(given: Vec<String>, is_pinned: bool, failures: Failures) -> Self {
-        Self(Arc::new(Shared { given, is_pinned, failures, state: Mutex::default(), changed: Notify::new() }))
+        let (state, changed, turn) = <_>::default();
+        Self(Arc::new(Shared { given, is_pinned, failures, state, changed, turn }))
+    }
+
+    /// Returns the lock for which informers queue while the servers shed load.
+    pub(crate) fn turn(&self) -> &tokio::sync::Mutex<()> {
+        &self.0.turn
     }
 
     /// Returns the actions and jobs of the clients that use these servers.

@@ -47,6 +47,8 @@ pub struct Client {
     pub(crate) journals: Option<Arc<Journals>>,
     request_timeout: Duration,
     max_attempts: u32,
+    /// True for the client of an informer; see [`retry::Retry::turn`].
+    takes_turns: bool,
     fence: Option<Fenced>,
     accept: &'static str,
     metrics: Registry,
@@ -105,6 +107,7 @@ impl Client {
             journals: None,
             request_timeout,
             max_attempts: max_attempts.max(1),
+            takes_turns: false,
             fence: None,
             accept: WITHOUT_MANAGED_FIELDS,
             metrics: Registry::default(),
@@ -173,6 +176,11 @@ impl Client {
     /// Returns a clone that asks only for metadata, except of the Secrets and ConfigMaps that controllers manage.
     pub(crate) fn with_controllers_view(&self) -> Self {
         Self { accept: CONTROLLERS_VIEW, ..self.clone() }
+    }
+
+    /// Returns a clone whose requests take turns with those of other such clients while the servers shed load.
+    pub(crate) fn taking_turns(&self) -> Self {
+        Self { takes_turns: true, ..self.clone() }
     }
 
     /// Returns a clone whose [`Recorder`](crate::Recorder)s send only warnings.

@@ -6,8 +6,10 @@ use crate::error::{Error, is_refusal, status_of};
 use crate::request::ApiRequest;
 use crate::transport::Answer;
 use http::Method;
+use mark::sometimes;
 use rt::lock;
 use std::time::Duration;
+use tokio::sync::MutexGuard;
 
 /// Initial delay between attempts. Short, because another API server is probably healthy.
 const BASE_RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -15,6 +17,8 @@ const BASE_RETRY_DELAY: Duration = Duration::from_millis(50);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Maximum `Retry-After` that the client honors. A response with a longer one is returned to the caller.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(10);
+/// Maximum wait for a turn, so that an informer that hangs with the turn does not stop the others.
+const MAX_TURN_WAIT: Duration = Duration::from_secs(30);
 
 /// Retry decision for a response.
 pub(super) enum RetryDecision {
@@ -48,11 +52,27 @@ pub(super) struct Retry<'a> {
     backoff: Backoff,
     /// True if an attempt at a write may have taken effect.
     pub(super) dirty: bool,
+    /// True if an overloaded server has refused an attempt.
+    was_shed: bool,
 }
 
 impl<'a> Retry<'a> {
     pub(super) fn new(client: &'a Client) -> Self {
-        Self { client, attempts: 1, backoff: Backoff::new(BASE_RETRY_DELAY, MAX_RETRY_DELAY), dirty: false }
+        let backoff = Backoff::new(BASE_RETRY_DELAY, MAX_RETRY_DELAY);
+        Self { client, attempts: 1, backoff, dirty: false, was_shed: false }
+    }
+
+    /// Waits until the next attempt may begin. Hold the result until the backoff after that attempt has passed.
+    ///
+    /// Once a server has shed one of their requests, the informers of a process send one at a time until none waits.
+    /// Otherwise the refusals of all nodes' informers after a restart would leave servers no time for their lists.
+    pub(super) async fn turn(&self) -> Option<MutexGuard<'a, ()>> {
+        let turn = self.client.servers().turn();
+        if !self.client.takes_turns || (!self.was_shed && turn.try_lock().is_ok()) {
+            return None;
+        }
+        sometimes!("informers take turns after a refusal");
+        rt::time::timeout(MAX_TURN_WAIT, turn.lock()).await.ok()
     }
 
     /// Returns the last response, or an error if an attempt may have taken effect or may still do so.
@@ -67,6 +87,12 @@ impl<'a> Retry<'a> {
     pub(super) async fn wait_elsewhere(&mut self, retry_after_s: Option<u32>) -> bool {
         let has_tried_all = self.attempts as usize >= self.client.servers().addresses().len();
         self.wait(retry_after_s.filter(|_| has_tried_all)).await
+    }
+
+    /// Like [`wait`](Self::wait), after an overloaded server has refused an attempt.
+    pub(super) async fn wait_later(&mut self, retry_after_s: Option<u32>) -> bool {
+        self.was_shed = true;
+        self.wait(retry_after_s).await
     }
 
     /// Waits for the next attempt. Returns false if no attempts are left.

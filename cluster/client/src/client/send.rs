@@ -94,6 +94,7 @@ impl Client {
         let read = call.method == Method::GET;
         let mut retry = Retry::new(self);
         loop {
+            let _turn = retry.turn().await;
             if !read {
                 self.still_leads()?;
             }
@@ -114,7 +115,7 @@ impl Client {
                         }
                     }
                     RetryDecision::Later => {
-                        if !retry.wait(answer.retry_after_s).await {
+                        if !retry.wait_later(answer.retry_after_s).await {
                             return retry.conclude(answer);
                         }
                     }
@@ -152,6 +153,7 @@ impl Client {
         let call = ApiRequest::new(Method::GET, path.to_owned(), JSON, Bytes::new());
         let mut retry = Retry::new(self);
         loop {
+            let _turn = retry.turn().await;
             let Some((endpoint, pool)) = self.pool() else { return Err(no_endpoint()) };
             let request = self.http(&call, pool.address())?;
             let received = &AtomicUsize::new(0);
@@ -177,7 +179,7 @@ impl Client {
                             self.fail_over(endpoint);
                             retry.wait_elsewhere(answer.retry_after_s).await
                         }
-                        RetryDecision::Later => retry.wait(answer.retry_after_s).await,
+                        RetryDecision::Later => retry.wait_later(answer.retry_after_s).await,
                     };
                     if !repeats {
                         return Err(status);

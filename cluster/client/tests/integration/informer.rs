@@ -1,9 +1,9 @@
 //! Informers over HTTP: pages, watches that end, and expired versions.
 
-use api::core::v1::ConfigMap;
+use api::core::v1::{ConfigMap, Node, Pod, Secret, Service};
 use client::{Change, Client, ClientConfig, Informers, Journals, Servers, Subscription};
 use mockapi::{Api, Fault};
-use rt::time::timeout;
+use rt::time::{sleep, timeout};
 use serde_json::{Value, json};
 use simulator::block_on;
 use std::time::Duration;
@@ -191,6 +191,28 @@ fn leaves_a_working_server_for_a_later_generation() {
             }
         };
         check_rewind(&restored, look_around, &["a", "d", "e", "f"]).await;
+    });
+}
+
+#[test]
+fn informers_take_turns_while_their_server_sheds_load() {
+    block_on(async {
+        let api = Api::start().await;
+        api.state().faults = vec![("GET".to_owned(), Fault::Answer(429, 1)); 1000];
+        let mut informers = Informers::new(api.client());
+        informers.follow::<ConfigMap>();
+        informers.follow::<Node>();
+        informers.follow::<Pod>();
+        informers.follow::<Secret>();
+        informers.follow::<Service>();
+        let following = informers.start();
+        sleep(Duration::from_secs(30)).await;
+        // On its own, each of the five would ask about once a second at first.
+        assert!((20..50).contains(&api.count("GET")), "{} requests", api.count("GET"));
+        api.state().faults.clear();
+        timeout(Duration::from_secs(15), following.synced()).await.expect("all get their turn");
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(api.count("watch="), 5, "an open watch holds no turn");
     });
 }
 
