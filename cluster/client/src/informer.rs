@@ -10,7 +10,8 @@
 //! A lagging server cannot roll a cache back; see [`crate::known`]. The cluster itself can be rolled back, so an
 //! informer also relists after a restore, if its version is too large, and if its server started after the informer
 //! last received data. Such a server may run on an older copy of the data, and have reached the informer's version
-//! through other changes.
+//! through other changes. A large cache first compares its [digest](Informer::digest) with that server's, because all
+//! nodes would otherwise list all Nodes after each restart.
 //!
 //! With [`Journals`](crate::Journals), a cache that gets no first list is filled from that of the previous process.
 
@@ -42,6 +43,8 @@ use tokio::sync::{Notify, oneshot};
 
 /// Objects per page of a list, as in Kubernetes' informers.
 const PAGE_SIZE: u32 = 500;
+/// Size up to which a cache is listed again after a restart of its server: one page, which is as cheap as a digest.
+const MAX_RELISTED: usize = PAGE_SIZE as usize;
 /// Minimum duration of a watch. It is randomly extended by up to 100 %, as in Kubernetes, so that watches do not all
 /// end together.
 const MIN_WATCH_SECONDS: u64 = 300;
@@ -477,6 +480,8 @@ struct Informer {
     /// True if a server has rejected the cache's revision as too large. Only a consistent list shows which side is
     /// stale.
     is_ahead: bool,
+    /// True if the next watch has to ask for the server's digest.
+    needs_digest: bool,
 }
 
 /// The revision that a watch has to reach: the newest of any cache at the time `since`.
@@ -495,7 +500,7 @@ enum Ended {
     Failed,
     /// The last version has expired, or may belong to a different history: list again.
     Expired,
-    /// A caller needs the current revision: watch again from the last version, because a watch begins with a bookmark.
+    /// Watch again at once. The digest is needed, or the current revision, and a watch begins with a bookmark.
     Asked,
 }
 
@@ -520,6 +525,7 @@ impl Informer {
             backoff,
             last_received: Instant::now(),
             is_ahead: false,
+            needs_digest: false,
         }
     }
 
@@ -645,7 +651,8 @@ impl Informer {
             .unwrap_or(u32::MAX),
             ..WatchOptions::default()
         };
-        let mut stream = match self.client.watch_held(&self.codec, "", &options).await {
+        let digest_at = self.needs_digest.then(|| self.shared.known().revision(&self.codec.resource));
+        let mut stream = match self.client.watch_held(&self.codec, "", &options, digest_at).await {
             Ok(stream) => stream,
             Err(error) if error.is_too_large() => {
                 self.is_ahead = true;
@@ -657,8 +664,16 @@ impl Informer {
             }
         };
         self.shared.attempts.succeeded(&self.codec.resource.plural);
+        self.needs_digest = false;
         if stream.server_started_after(self.last_received) {
-            return Ended::Expired;
+            if digest_at.is_none() && self.is_large() {
+                self.needs_digest = true;
+                return Ended::Asked;
+            }
+            if stream.digest().is_none_or(|digest| digest != self.digest()) {
+                return Ended::Expired;
+            }
+            sometimes!("informer continues on a restarted server");
         }
         let mut backlog = Backlog { since: Instant::now(), revision: 0, unfinished: None };
         // Callers may interrupt a slow watch only once it has had its chance, or no watch would ever deliver.
@@ -695,6 +710,22 @@ impl Informer {
             has_delivered = true;
             self.measure(&mut backlog);
         }
+    }
+
+    /// Returns whether the cache is worth a digest. Servers have those only for whole collections.
+    fn is_large(&self) -> bool {
+        let count = self.shared.known().count(&self.codec.resource);
+        self.field_selector.is_empty() && count > rt::knob("largest relisted cache", MAX_RELISTED, 0)
+    }
+
+    /// Returns the digest of the cached names and versions, as the API server's `answer/digest.rs` defines it.
+    fn digest(&self) -> u64 {
+        let caches = self.shared.known().caches();
+        let hash = |object: &Erased| {
+            let slash = if object.namespace().is_empty() { "" } else { "/" };
+            rt::hash::seed([object.namespace(), slash, object.name(), "@", object.version()].concat().as_bytes())
+        };
+        caches.held(&self.codec.resource).map(hash).fold(0, u64::wrapping_add)
     }
 
     async fn apply(&mut self, event: WatchEvent<Erased>) {

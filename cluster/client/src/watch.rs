@@ -25,6 +25,9 @@ use std::time::Duration;
 /// Maximum size of an event: an object of the largest size, with some margin.
 const MAX_EVENT_BYTES: usize = 16 << 20;
 
+/// Header of a watch with the digest that it has asked for.
+const DIGEST_HEADER: &str = "seaworthy-digest";
+
 /// The events of a watch, in order of version. Dropping it ends the watch.
 pub struct WatchStream<T> {
     events: Events,
@@ -87,6 +90,11 @@ impl Events {
         self.lines.uptime.is_some_and(|uptime| uptime < then.elapsed())
     }
 
+    /// Returns the digest of the collection, if it was asked for and the server has that revision.
+    pub(crate) fn digest(&self) -> Option<u64> {
+        self.lines.digest
+    }
+
     /// Returns the next event, as [`WatchStream::next`] does. Its object is shared with other watches that receive the
     /// same one.
     pub(crate) async fn next(&mut self) -> Option<EventResult> {
@@ -112,6 +120,7 @@ pub struct Lines {
     last_received: Instant,
     /// Age of the server's process when the response began.
     uptime: Option<Duration>,
+    digest: Option<u64>,
     over: bool,
 }
 
@@ -124,6 +133,7 @@ impl Lines {
         silence: Silence,
     ) -> Self {
         let uptime = number(response.headers(), UPTIME_HEADER).map(Duration::from_millis);
+        let digest = number(response.headers(), DIGEST_HEADER);
         let (body, buffer, last_received) = (response.into_body(), BytesMut::new(), Instant::now());
         Self {
             connection,
@@ -135,6 +145,7 @@ impl Lines {
             silence,
             last_received,
             uptime,
+            digest,
             over: false,
         }
     }

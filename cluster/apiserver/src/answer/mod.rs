@@ -1,5 +1,6 @@
 //! Requests that read: objects, lists, watches, discovery, OpenAPI, health and resource usage.
 
+mod digest;
 pub mod discovery;
 mod foreign_discovery;
 pub mod health;

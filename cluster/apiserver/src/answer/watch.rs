@@ -13,6 +13,7 @@
 //! **Invariant:** a watch gets every change that its selector matches, each once and in order, or ends with 410
 //! (`a_watch_reports_every_change_of_selected_objects`). The network view omits those that it does not show.
 
+use crate::answer::digest;
 use crate::answer::list::{span, too_large};
 use crate::changes::event::{EventFormat, EventType, ObjectChange, event_type};
 use crate::changes::facts::Selector;
@@ -101,6 +102,7 @@ impl Core {
             return Err(Status::unavailable(format!("this server makes no progress: {why}")));
         }
         let begin = self.begin(options).await?;
+        let digest = digest::of(self.store.latest(), target, options).await;
         let core = Arc::clone(self);
         let (first, end) = span(target, options);
         let (target, options) = (target.clone(), Arc::new(options.clone()));
@@ -117,6 +119,10 @@ impl Core {
             let _ = watch.run(begin).await;
         });
         let reply = if encoding == Encoding::Protobuf { reply.of_type(WATCH_CONTENT_TYPE) } else { reply };
+        let reply = match digest {
+            Some(digest) => reply.with_header(digest::HEADER, &digest.to_string()),
+            None => reply,
+        };
         Ok(reply.ending(ends_by))
     }
 

@@ -204,6 +204,8 @@ pub struct ListOptions {
     pub page: String,
     /// If set, controls whether a watch begins with the current state.
     pub initial_events: Option<bool>,
+    /// Revision at which a watch wants the digest of its collection.
+    pub digest_at: Option<i64>,
 }
 
 impl ListOptions {
@@ -235,6 +237,7 @@ impl ListOptions {
             limit: query.number("limit")?.and_then(|limit| usize::try_from(limit).ok()).unwrap_or_default(),
             page: query.text("continue").to_owned(),
             initial_events: query.has("sendInitialEvents").then(|| query.flag("sendInitialEvents")),
+            digest_at: query.number("digestAt")?,
         })
     }
 

@@ -67,7 +67,7 @@ impl Client {
     /// # Errors
     /// `Status` of code 410 if the requested version has expired: list again.
     pub async fn watch<T: Object>(&self, namespace: &str, options: &WatchOptions) -> Result<WatchStream<T>, Error> {
-        self.watch_held(codec::of::<T>(), namespace, options).await.map(WatchStream::new)
+        self.watch_held(codec::of::<T>(), namespace, options, None).await.map(WatchStream::new)
     }
 
     /// Creates an object.
@@ -183,14 +183,16 @@ impl Client {
         })
     }
 
-    /// Type-erased [`Client::watch`].
+    /// Type-erased [`Client::watch`]. `digest_at` asks for the [digest](Events::digest) at that revision.
     pub(crate) fn watch_held<'a>(
         &'a self,
         codec: &Arc<Codec>,
         namespace: &str,
         options: &WatchOptions,
+        digest_at: Option<i64>,
     ) -> BoxFuture<'a, Result<Events, Error>> {
-        let path = codec.resource.path(namespace, "") + &options.query();
+        let mut path = codec.resource.path(namespace, "") + &options.query();
+        path.extend(digest_at.map(|revision| format!("&digestAt={revision}")));
         let (codec, idle_timeout) = (Arc::clone(codec), options.idle_timeout);
         Box::pin(async move { Ok(Events::new(self.lines(&path, idle_timeout).await?, codec)) })
     }

@@ -2,4 +2,5 @@
 
 mod cost;
 mod kinds;
+mod restarts;
 mod worked_example;
