@@ -78,8 +78,16 @@ func hasStatus(err error, code int) bool {
 	return ok && status.code == code
 }
 
-// open returns once a successful response has begun.
+// open returns the body of a successful response once it has begun.
 func (c *client) open(method, path string, body []byte) (io.ReadCloser, error) {
+	response, err := c.begin(method, path, body)
+	if err != nil {
+		return nil, err
+	}
+	return response.Body, nil
+}
+
+func (c *client) begin(method, path string, body []byte) (*http.Response, error) {
 	request, err := http.NewRequestWithContext(c.ctx, method, c.host+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -103,7 +111,7 @@ func (c *client) open(method, path string, body []byte) (io.ReadCloser, error) {
 		reason, _ := io.ReadAll(io.LimitReader(response.Body, 300))
 		return nil, statusError{fmt.Errorf("%s %s: %s: %s", method, path, response.Status, reason), response.StatusCode}
 	}
-	return response.Body, nil
+	return response, nil
 }
 
 // send discards the response. It may be called concurrently.

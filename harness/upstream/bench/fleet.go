@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -17,9 +19,13 @@ import (
 
 const (
 	networkGroup  = "seaworthy:node-networks"
+	allNodes      = "/api/v1/nodes?"
+	pageSize      = 500
 	renewInterval = 10 * time.Second
 	// The backoff of cluster/client/src/informer.rs.
 	baseRetryDelay, maxRetryDelay, backoffResetAfter = 200 * time.Millisecond, 10 * time.Second, 5 * time.Second
+	// The retries of cluster/client/src/client/retry.rs after a 429.
+	maxAttempts, retryAfter = 4, time.Second
 )
 
 // The collections that a real node follows, under its two identities. NODE stands for its name.
@@ -31,7 +37,7 @@ var (
 		"/apis/storage.k8s.io/v1/csidrivers?",
 	}
 	networkWatches = []string{
-		"/api/v1/nodes?",
+		allNodes,
 		"/api/v1/services?",
 		"/api/v1/secrets?fieldSelector=type%3Dkubernetes.io/tls&",
 		"/apis/discovery.k8s.io/v1/endpointslices?",
@@ -99,7 +105,7 @@ func (f *fleet) register(r *run, admin *client, i int) error {
 	c = c.as("system:node:"+nodeName(i), "system:nodes")
 	c.accept = jsonType + ";drop=metadata.managedFields"
 	f.kubelets[i] = c
-	if err := errors.Join(r.create(admin, "/api/v1/nodes", readyNode(i)), r.create(c, leases, lease(i))); err != nil {
+	if err := errors.Join(r.create(admin, "/api/v1/nodes", withPodCIDR(readyNode(i), i)), r.create(c, leases, lease(i))); err != nil {
 		return err
 	}
 	f.renewals.repeat(rand.N(renewInterval), renewInterval, bounded(func(ctx context.Context) error {
@@ -108,15 +114,20 @@ func (f *fleet) register(r *run, admin *client, i int) error {
 	return nil
 }
 
+// withPodCIDR spares the controllers the assignment, whose events would reach every node that has joined.
+func withPodCIDR(node []byte, i int) []byte {
+	return fmt.Appendf(nil, `{"spec":{"podCIDR":"10.%d.%d.0/24"},%s`, 128+i/256, i%256, node[1:])
+}
+
 // join starts the watches of a node, and waits until they are open.
 func (f *fleet) join(r *run, i int) error {
-	first := i * watchesPerNode
+	first, turn := i*watchesPerNode, make(chan struct{}, 1)
 	for w, path := range slices.Concat(kubeletWatches, networkWatches) {
 		c := f.kubelets[i]
 		if w >= len(kubeletWatches) {
 			c = c.as("seaworthy:node-network:"+nodeName(i), networkGroup)
 		}
-		go f.follow(c, first+w, strings.Replace(path, "NODE", nodeName(i), 1))
+		go f.follow(reader{c, turn}, first+w, strings.Replace(path, "NODE", nodeName(i), 1))
 	}
 	return r.until(r.recoveryLimit, func() error { return f.checkOpen(f.opened[first:][:watchesPerNode], time.Time{}) })
 }
@@ -142,14 +153,16 @@ func (f *fleet) checkOpen(watches []time.Time, since time.Time) error {
 	return nil
 }
 
-// follow lists again whenever its watch ends, as a real node does after a server has restarted.
-func (f *fleet) follow(c *client, watch int, path string) {
+// follow lists again whenever its watch ends, as a real node does after a server has restarted. Only the Nodes can be
+// more than a page, and so be worth a digest.
+func (f *fleet) follow(c reader, watch int, path string) {
+	version := ""
 	for delay := baseRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
-		events, err := c.listAndWatch(path)
+		events, err := c.reopen(path, &version, path == allNodes && len(f.kubelets) > pageSize)
 		if err == nil {
 			opened := time.Now()
 			f.note(watch, opened, nil)
-			_, err = io.Copy(io.Discard, events)
+			err = readVersions(events, &version)
 			events.Close()
 			if time.Since(opened) > backoffResetAfter {
 				delay = baseRetryDelay
@@ -168,25 +181,90 @@ func (f *fleet) note(watch int, opened time.Time, err error) {
 	f.opened[watch], f.lastFailure = opened, cmp.Or(err, f.lastFailure)
 }
 
-// listAndWatch reads only the metadata of each page, which both systems send before the items.
-func (c *client) listAndWatch(path string) (io.ReadCloser, error) {
-	for token := ""; ; {
-		page, err := c.open("GET", path+"limit=500&continue="+url.QueryEscape(token), nil)
+// reader is the client of an informer.
+type reader struct {
+	*client
+	turn chan struct{} // of its node; full while a request has the turn
+}
+
+// read retries after a 429. From then on the informers of a node take turns until none waits, as real ones do.
+func (c reader) read(path string) (response *http.Response, err error) {
+	for attempt := 1; attempt <= maxAttempts; attempt++ {
+		takesTurn := attempt > 1 || len(c.turn) > 0
+		if takesTurn {
+			c.turn <- struct{}{}
+		}
+		response, err = c.begin("GET", path, nil)
+		retries := hasStatus(err, http.StatusTooManyRequests) && attempt < maxAttempts && sleep(c.ctx, retryAfter)
+		if takesTurn {
+			<-c.turn
+		}
+		if !retries {
+			break
+		}
+	}
+	return response, err
+}
+
+// reopen returns the events after a version, which a list updates. It takes any digest for a match, because the cluster
+// is never rolled back.
+func (c reader) reopen(path string, version *string, asksForDigest bool) (io.ReadCloser, error) {
+	watch := path + "watch=true&allowWatchBookmarks=true&resourceVersion="
+	if *version != "" && asksForDigest {
+		response, err := c.read(watch + *version + "&digestAt=" + *version)
 		if err != nil {
 			return nil, err
 		}
-		head, headErr := io.ReadAll(io.LimitReader(page, 1024))
-		_, err = io.Copy(io.Discard, page)
-		if err := cmp.Or(headErr, err, page.Close()); err != nil {
-			return nil, err
+		if response.Header.Get("Seaworthy-Digest") != "" {
+			return response.Body, nil
+		}
+		response.Body.Close()
+	}
+	// Joins are not measured, and their lists of all Nodes would take longer than the rest of the step.
+	listed, err := c.list(path, *version != "")
+	if err != nil {
+		return nil, err
+	}
+	response, err := c.read(watch + listed)
+	if err != nil {
+		return nil, err
+	}
+	*version = listed
+	return response.Body, nil
+}
+
+// list returns the version of a collection. It reads only the metadata of each page, which both systems send first.
+func (c reader) list(path string, whole bool) (string, error) {
+	limit := 1
+	if whole {
+		limit = pageSize
+	}
+	for token := ""; ; {
+		page, err := c.read(fmt.Sprint(path, "limit=", limit, "&continue=", url.QueryEscape(token)))
+		if err != nil {
+			return "", err
+		}
+		head, headErr := io.ReadAll(io.LimitReader(page.Body, 1024))
+		_, err = io.Copy(io.Discard, page.Body)
+		if err := cmp.Or(headErr, err, page.Body.Close()); err != nil {
+			return "", err
 		}
 		metadata, _, _ := bytes.Cut(head, []byte(`"items"`))
 		version := field(metadata, "resourceVersion")
 		if version == "" {
-			return nil, fmt.Errorf("%s does not begin with its metadata", path)
+			return "", fmt.Errorf("%s does not begin with its metadata", path)
 		}
-		if token = field(metadata, "continue"); token == "" {
-			return c.open("GET", path+"watch=true&allowWatchBookmarks=true&resourceVersion="+version, nil)
+		if token = field(metadata, "continue"); token == "" || !whole {
+			return version, nil
 		}
 	}
+}
+
+// readVersions notes the version of each event until the watch ends.
+func readVersions(events io.Reader, version *string) error {
+	lines := bufio.NewScanner(events)
+	for lines.Scan() {
+		*version = cmp.Or(field(lines.Bytes(), "resourceVersion"), *version)
+	}
+	return lines.Err()
 }

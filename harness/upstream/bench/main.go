@@ -131,6 +131,7 @@ func parse() (*options, error) {
 	if o.size, known = sizes[*sizeName]; !known {
 		return nil, fmt.Errorf("unknown size %q; see `cargo benchmark --help`", *sizeName)
 	}
+	o.recoveryLimit *= time.Duration(max(o.mostNodes/nodesPerTimeout, 1))
 	compared := map[string]func(*run) error{
 		"requests": requests, "pods": pods, "watch": watch, "large": large, "rollout": rollout, "servers": servers, "etcd": etcd,
 	}
