@@ -153,6 +153,7 @@ impl<E> PartialEq for Entry<E> {
 impl<E> Eq for Entry<E> {}
 
 impl<E> PartialOrd for Entry<E> {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
@@ -161,7 +162,9 @@ impl<E> PartialOrd for Entry<E> {
 impl<E> Ord for Entry<E> {
     /// Reversed, because a heap has its greatest entry on top.
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (other.at, other.sequence).cmp(&(self.at, self.sequence))
+        // One number is compared without a branch that the processor would often guess wrong.
+        let key = |entry: &Self| u128::from(entry.at) << 64 | u128::from(entry.sequence);
+        key(other).cmp(&key(self))
     }
 }
 

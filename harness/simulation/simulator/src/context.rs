@@ -118,22 +118,22 @@ pub(crate) fn under<R>(node: Arc<NodeContext>, inspect: impl FnOnce() -> R) -> R
 pub(crate) struct InContext<F> {
     node: Option<Arc<NodeContext>>,
     /// `None` only while it is dropped.
-    future: Option<Pin<Box<F>>>,
+    future: Option<F>,
 }
 
 impl<F> InContext<F> {
     pub(crate) fn new(node: Arc<NodeContext>, future: F) -> Self {
-        InContext { node: Some(node), future: Some(Box::pin(future)) }
+        InContext { node: Some(node), future: Some(future) }
     }
 }
 
-impl<F: Future> Future for InContext<F> {
+impl<F: Future + Unpin> Future for InContext<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = &mut *self;
         let _entered = Entered::new(&mut this.node);
-        this.future.as_mut().expect("only a drop takes it").as_mut().poll(cx)
+        Pin::new(this.future.as_mut().expect("only a drop takes it")).poll(cx)
     }
 }
 

@@ -65,6 +65,9 @@ impl TaskFaults {
             return None;
         }
         let mut state = lock(&self.state);
+        if !state.faults.keys().any(|selector| selector.starts_with(name)) {
+            return None;
+        }
         let [alone, all] = selectors(name, subject);
         let selector = if state.faults.contains_key(&alone) { alone } else { all };
         let fault = state.faults.get_mut(&selector)?;

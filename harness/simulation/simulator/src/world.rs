@@ -550,9 +550,9 @@ impl World {
     }
 
     /// Wraps `future` so that it runs in the harness's context when the caller polls it.
-    pub(super) fn in_harness<F: Future>(&self, future: F) -> InContext<F> {
+    pub(super) fn in_harness<F: Future>(&self, future: F) -> InContext<std::pin::Pin<Box<F>>> {
         let node = self.host(HARNESS).running.clone();
-        InContext::new(node.expect("the harness's process never ends before the world"), future)
+        InContext::new(node.expect("the harness's process never ends before the world"), Box::pin(future))
     }
 
     /// Returns the true time at the end of the simulation.
