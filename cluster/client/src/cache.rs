@@ -262,6 +262,11 @@ impl Caches {
         self.objects(resource.names()).map_or(0, |objects| objects.revision)
     }
 
+    /// Returns the revision of each followed kind.
+    pub(crate) fn revisions(&self) -> impl Iterator<Item = i64> {
+        self.kinds.values().map(|kind| kind.objects().revision)
+    }
+
     /// Records for an informer that the cache of a kind is complete up to `revision`.
     pub(crate) fn note_seen(&mut self, resource: &Resource, revision: i64) {
         if let Some(kind) = Arc::make_mut(&mut self.kinds).get_mut(resource.names()) {

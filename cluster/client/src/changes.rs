@@ -73,20 +73,21 @@ impl fmt::Debug for Change {
     }
 }
 
-/// The name comes first, since it tells most objects apart.
-type ObjectKey = (Id, KindKey);
+/// Number of pending changes that are searched one by one. Most batches have fewer, and need no index.
+const SCANNED: usize = 8;
 
 /// Changes that a subscriber has not taken yet, at most one per object.
 #[derive(Default)]
 pub(crate) struct Pending {
-    entries: BTreeMap<ObjectKey, Entry>,
-    /// Number of changes so far, which gives the order of the entries.
-    count: u64,
+    /// In the order in which the objects first changed.
+    entries: Vec<Entry>,
+    /// The position of each entry beyond the first [`SCANNED`].
+    positions: BTreeMap<(Id, KindKey), usize>,
 }
 
 struct Entry {
-    order: u64,
     resource: Arc<Resource>,
+    id: Id,
     /// Last state that the subscriber has taken.
     taken: State,
     /// Current state in the cache.
@@ -98,16 +99,18 @@ struct Entry {
 impl Pending {
     /// Records that an object changed from `old` to `new`.
     pub(crate) fn push(&mut self, resource: &Arc<Resource>, id: &Id, old: State, new: State) {
-        let key = (id.clone(), resource.key());
-        let order = self.count;
-        self.count += 1;
-        let entry = self.entries.entry(key).or_insert_with(|| Entry {
-            order,
-            resource: Arc::clone(resource),
-            taken: old,
-            latest: None,
-            passed: None,
-        });
+        let end = self.entries.len();
+        let is_same = |entry: &Entry| entry.id == *id && entry.resource.names() == resource.names();
+        let position = match self.entries.iter().take(SCANNED).position(is_same) {
+            Some(position) => position,
+            None if end < SCANNED => end,
+            None => *self.positions.entry((id.clone(), resource.key())).or_insert(end),
+        };
+        if position == end {
+            let resource = Arc::clone(resource);
+            self.entries.push(Entry { resource, id: id.clone(), taken: old, latest: None, passed: None });
+        }
+        let entry = &mut self.entries[position];
         let before = std::mem::replace(&mut entry.latest, new);
         if before.is_some() && uid(&before) != uid(&entry.taken) && uid(&before) != uid(&entry.latest) {
             entry.passed = before;
@@ -120,12 +123,9 @@ impl Pending {
 
     /// Removes and returns all changes, in the order in which objects first changed.
     pub(crate) fn take(&mut self) -> Vec<Change> {
-        let mut entries: Vec<(ObjectKey, Entry)> = std::mem::take(&mut self.entries).into_iter().collect();
-        entries.sort_by_key(|(_, entry)| entry.order);
-        self.count = 0;
+        let Self { entries, .. } = std::mem::take(self);
         let mut changes = Vec::with_capacity(entries.len());
-        for (((namespace, name), _), entry) in entries {
-            let Entry { resource, taken, latest, passed, .. } = entry;
+        for Entry { resource, id: (namespace, name), taken, latest, passed } in entries {
             let change = |old, new| Change {
                 resource: resource.clone(),
                 namespace: namespace.clone(),
@@ -207,6 +207,25 @@ mod tests {
             pods /b none -> 1
             pods /a none -> 3
             pods /a 3 -> 5
+        "#]],
+        );
+    }
+
+    #[test]
+    fn coalesces_in_a_long_batch_too() {
+        check(
+            "j1u i1u h1u g1u f1u e1u d1u c1u b1u a1u a2u j2u b2u",
+            expect![[r#"
+            pods /j none -> 2
+            pods /i none -> 1
+            pods /h none -> 1
+            pods /g none -> 1
+            pods /f none -> 1
+            pods /e none -> 1
+            pods /d none -> 1
+            pods /c none -> 1
+            pods /b none -> 2
+            pods /a none -> 2
         "#]],
         );
     }

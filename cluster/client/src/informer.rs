@@ -748,8 +748,7 @@ impl Informer {
         }
         let known = self.shared.known();
         if known.revision(&self.codec.resource) >= backlog.revision {
-            let revision = known.tallies().map(|(resource, _)| known.revision(resource)).max().unwrap_or(0);
-            *backlog = Backlog { since: Instant::now(), revision, unfinished: None };
+            *backlog = Backlog { since: Instant::now(), revision: known.newest_revision(), unfinished: None };
         } else if backlog.unfinished.is_none() {
             sometimes!("a cache falls behind the others");
             backlog.unfinished = Some(self.client.progress(&format!("the cache of {}", self.codec.resource.plural)));

@@ -125,6 +125,11 @@ impl Known {
         self.caches.revision(resource)
     }
 
+    /// Returns the revision of the cache that is furthest ahead.
+    pub(crate) fn newest_revision(&self) -> i64 {
+        self.caches.revisions().max().unwrap_or(0)
+    }
+
     /// Returns the version from which a watch has to continue.
     pub(crate) fn resume(&self, resource: &Resource) -> i64 {
         let complete = self.kinds.get(resource.names()).is_none_or(|kind| kind.complete);
@@ -262,7 +267,7 @@ impl Known {
         let Some(kind) = self.kinds.get(resource.names()) else { return };
         let objects = self.caches.objects_mut(&kind.codec);
         let old = match &new {
-            Some(object) => objects.put(object.clone()),
+            Some(object) => objects.put_as(id.clone(), object.clone()),
             None => objects.remove(id),
         };
         if let Some(old) = &old {

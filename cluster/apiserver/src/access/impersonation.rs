@@ -65,6 +65,9 @@ pub fn remove(headers: &mut HeaderMap) {
 
 /// Returns the user named in the impersonation headers, if any.
 fn wanted(headers: &HeaderMap) -> Result<Option<User>, Status> {
+    if !headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
+        return Ok(None);
+    }
     let all = |name: &str| -> Result<Vec<String>, Status> {
         let text = |value: &HeaderValue| {
             let text = String::from_utf8(value.as_bytes().to_vec());

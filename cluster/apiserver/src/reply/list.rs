@@ -21,6 +21,9 @@ use streams::Gzip;
 /// Size at which a chunk ends. A client that does not read holds two or three chunks.
 const CHUNK_BYTES: usize = 256 << 10;
 
+/// Number of items that fill a chunk even if they are small.
+const RESERVED_ITEMS: usize = 1_000;
+
 /// Time in which a client must read a list, whose unsent objects outlive compaction. Upstream allows one minute.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -163,6 +166,7 @@ impl List {
 
     /// Encodes the first chunk, and takes it if it is the whole list.
     pub(super) fn take_if_short(&mut self) -> Result<Option<Vec<u8>>, Status> {
+        self.reserve_chunk();
         self.fill(chunk_bytes())?;
         Ok((!self.has_items()).then(|| std::mem::take(&mut self.buffer)))
     }
@@ -186,8 +190,7 @@ impl List {
     fn next_chunk(&mut self) -> Result<Vec<u8>, Status> {
         mark::sometimes!("list sent in chunks");
         if self.buffer.is_empty() {
-            // The last item ends beyond the limit.
-            self.buffer.reserve(chunk_bytes() / 8 * 9);
+            self.reserve_chunk();
         }
         self.fill(chunk_bytes())?;
         let (chunk, is_last) = (std::mem::take(&mut self.buffer), !self.has_items());
@@ -198,6 +201,12 @@ impl List {
             }
             None => Ok(chunk),
         }
+    }
+
+    fn reserve_chunk(&mut self) {
+        let stored_bytes: usize = self.items.as_slice().iter().take(RESERVED_ITEMS).map(Item::bytes).sum();
+        // The last item ends beyond the limit, and items grow by their kind and version.
+        self.buffer.reserve(stored_bytes.min(chunk_bytes()) / 8 * 9);
     }
 
     pub(super) fn is_sent(&self) -> bool {

@@ -37,7 +37,10 @@ pub(super) struct Index(pub(super) OrdMap<Arc<str>, OrdSet<Id>>);
 impl Index {
     fn insert(&mut self, values: impl IntoIterator<Item: AsRef<str>>, id: &Id) {
         for value in values {
-            self.0.entry(value.as_ref().into()).or_default().insert(id.clone());
+            match self.0.get_mut(value.as_ref()) {
+                Some(ids) => _ = ids.insert(id.clone()),
+                None => _ = self.0.insert(value.as_ref().into(), OrdSet::unit(id.clone())),
+            }
         }
     }
 
@@ -59,7 +62,11 @@ impl Index {
 impl Objects {
     /// Adds an object, replacing any of the same name. Returns the replaced one.
     pub(crate) fn put(&mut self, object: Erased) -> Option<Erased> {
-        let id = id_of(object.namespace(), object.name());
+        self.put_as(id_of(object.namespace(), object.name()), object)
+    }
+
+    /// Like [`Self::put`], for a caller that has the object's id.
+    pub(crate) fn put_as(&mut self, id: Id, object: Erased) -> Option<Erased> {
         let old = self.objects.insert(id.clone(), object.clone());
         // Most changes do not affect owners, so the index stays unchanged.
         let same = old.as_ref().is_some_and(|old| old.owners() == object.owners());

@@ -43,7 +43,11 @@ fn usage(pod: &PodInfo, node: &Candidate<'_>, resource: &Resource) -> Option<(i1
 
 impl Strategy {
     fn score(&self, used: i128, all: i128) -> i64 {
-        let percent = |part: i128| i64::try_from(part * i128::from(MAX) / all).unwrap_or(0);
+        let percent = |part: i128| match (i64::try_from(part * i128::from(MAX)), i64::try_from(all)) {
+            // A division of 128 bits is a call, and several times as slow.
+            (Ok(part), Ok(all)) => part / all,
+            _ => i64::try_from(part * i128::from(MAX) / all).unwrap_or(0),
+        };
         match self {
             Self::LeastAllocated => percent(all - used),
             Self::MostAllocated => percent(used),
