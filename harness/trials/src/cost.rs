@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// CPU seconds for a simulated second in an optimised build, on a core of 2 GHz: of a member of the store, of one
-/// operation of its clients, of an orchestrator under the probes, and of a pod that users keep changing.
+/// operation of its clients, of an orchestrator under the probes, of a node, and of a pod that users keep changing.
 const MEMBER_S: f64 = 0.0005;
 const OPERATION_S: f64 = 0.0002;
-const ORCHESTRATOR_S: f64 = 0.015;
+const ORCHESTRATOR_S: f64 = 0.012;
+const NODE_S: f64 = 0.0015;
 const POD_S: f64 = 0.0015;
 
 /// Factor by which the development build is slower.
@@ -20,7 +21,9 @@ const UNOPTIMISED: f64 = 3.5;
 /// Returns the CPU time that a trial takes in this build on a slow core. Single seeds take half to twice as long.
 pub fn expected_cpu(config: &Config) -> Duration {
     let store_s = MEMBER_S * f64::from(config.members) + OPERATION_S * f64::from(config.rate);
-    let cluster_s = config.cluster.as_ref().map_or(0.0, |it| ORCHESTRATOR_S + POD_S * f64::from(it.pods));
+    let cluster = config.cluster.as_ref();
+    let cluster_s =
+        cluster.map_or(0.0, |it| ORCHESTRATOR_S + NODE_S * f64::from(it.nodes) + POD_S * f64::from(it.pods));
     let build = if machine::is_optimised() { 1.0 } else { UNOPTIMISED };
     let simulated_s = trial::seconds(config.faults_ns.saturating_add(config.calm_ns));
     Duration::try_from_secs_f64((store_s + cluster_s) * build * simulated_s).unwrap_or(Duration::MAX)
@@ -84,6 +87,14 @@ mod tests {
     fn times_are_rounded_to_what_an_estimate_is_worth() {
         let all = [0.1, 7.4, 44.0, 96.0, 100.0, 1790.0, 6000.0].map(rough);
         assert_eq!(all, ["1 s", "7 s", "40 s", "100 s", "2 min", "30 min", "2 h"]);
+    }
+
+    #[test]
+    fn more_nodes_take_longer() {
+        let small = storms::scenario("squall").unwrap();
+        let mut large = small.clone();
+        large.cluster.as_mut().unwrap().nodes = 40;
+        assert!(expected_cpu(&large) > expected_cpu(&small) * 2);
     }
 
     #[test]

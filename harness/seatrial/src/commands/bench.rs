@@ -42,7 +42,7 @@ Examples:
   cargo trial bench --hosts 3+10,5+50,5+200 --seeds 1
   cargo trial bench --seconds 300 --json")]
 pub struct Bench {
-    /// Length of each trial, in simulated seconds [default: set by the scenario]
+    /// Length of each trial in simulated seconds, to which long faults may add [default: set by the scenario]
     #[arg(long, value_name = "S", value_parser = clap::value_parser!(u64).range(10..=100_000))]
     pub seconds: Option<u64>,
     /// Store operations per simulated second; measures each rate in the list [default: 30,300, or set by the scenario
@@ -94,7 +94,7 @@ struct BenchResult {
     network_events_per_cpu_s: f64,
     /// Peak resident memory of a trial, excluding the quiet and the profiled runs.
     peak_bytes: u64,
-    /// CPU time per operation beyond what the quiet trial takes, in microseconds.
+    /// CPU time per operation beyond what the quiet trial takes, in microseconds; 0 if that one takes more.
     us_per_operation: f64,
     /// Simulated seconds per CPU second of the quiet trial: probes and watches, few operations, and no faults.
     quiet_simulated_per_cpu_s: f64,
@@ -258,7 +258,8 @@ fn measure(config: &Config, seeds: u64, progress: &mut Progress) -> anyhow::Resu
     let (median, quiet) = (&trials[trials.len() / 2], &quiets[quiets.len() / 2]);
     let per_simulated_second = |it: &TrialCost| it.cpu_ns as f64 / seconds(it.simulated_ns);
     let operations_per_simulated_s = median.operations as f64 / seconds(median.simulated_ns);
-    let beyond_quiet_ns = per_simulated_second(median) - per_simulated_second(quiet);
+    // A quiet trial has no long faults, so it may be so short that its start dominates.
+    let beyond_quiet_ns = (per_simulated_second(median) - per_simulated_second(quiet)).max(0.0);
     let per_cpu_s = |count: u64| count as f64 * 1e9 / median.cpu_ns.max(1) as f64;
     Ok(BenchResult {
         rate: config.rate,
@@ -371,6 +372,8 @@ fn parts_of(counts: BTreeMap<String, u64>, whole: u64) -> Vec<(String, f64)> {
 
 fn describe(it: &BenchResult) -> String {
     let percent = |name: &str, share: f64| format!("  {:5.1} %  {name}", share * 100.0);
+    let extra_us = it.us_per_operation;
+    let per_operation = if extra_us > 0.0 { format!("; {extra_us:.1} us more per operation") } else { String::new() };
     let mut lines = vec![
         format!(
             "{} operations per simulated second, {} seeds of {:.0} simulated seconds, all checkers on",
@@ -381,8 +384,8 @@ fn describe(it: &BenchResult) -> String {
             it.simulated_per_cpu_s, it.slowest, it.fastest, it.operations_per_simulated_s
         ),
         format!(
-            "  {:.2} times the cost of an idle trial ({:.0} simulated s per CPU s); {:.1} us more per operation",
-            it.times_quiet, it.quiet_simulated_per_cpu_s, it.us_per_operation
+            "  {:.2} times the cost of an idle trial ({:.0} simulated s per CPU s){per_operation}",
+            it.times_quiet, it.quiet_simulated_per_cpu_s
         ),
     ];
     lines.push(format!(

@@ -195,7 +195,8 @@ fn run_config(arguments: &Run, config: Config, flags: &Flags) -> anyhow::Result<
     if !suite.for_board {
         move_earlier_records(&flags.out)?;
         let trials = (suite.seeds.end - suite.seeds.start).div_ceil(flags.shard.unwrap_or_default().count);
-        anstream::eprintln!("{}", cost::announcement(&suite.config, trials, campaign::jobs(flags.jobs)));
+        let busy_cores = campaign::jobs(flags.jobs).min(campaign::jobs(None));
+        anstream::eprintln!("{}", cost::announcement(&suite.config, trials, busy_cores));
     }
     let totals = runner.run(&mut suite)?;
     let mut trials = suite.trials(&runner.campaign);
