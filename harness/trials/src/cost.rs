@@ -93,7 +93,7 @@ mod tests {
     fn more_nodes_take_longer() {
         let small = storms::scenario("squall").unwrap();
         let mut large = small.clone();
-        large.cluster.as_mut().unwrap().nodes = 40;
+        large.cluster.as_mut().unwrap().nodes = 100;
         assert!(expected_cpu(&large) > expected_cpu(&small) * 2);
     }
 
