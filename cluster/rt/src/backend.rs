@@ -28,17 +28,20 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite};
 
+pub use crate::real::map_exhaustion;
 pub use crate::tls::provider::system_provider;
 
 /// Everything outside the memory of a process.
 #[async_trait]
-pub trait Backend: Network + Process + Sync {
+pub trait Backend: Network + Process + Storage + Sync {
     fn spawn(
         &self,
         name: &'static str,
         supervision: Option<Supervision>,
         future: BoxFuture<'static, Output>,
     ) -> Box<dyn Task>;
+    /// Runs a task on a thread of its own, which the process does not wait for when it exits.
+    fn spawn_apart(&self, name: &'static str, future: BoxFuture<'static, ()>) -> io::Result<()>;
     async fn unblock(&self, name: &'static str, work: Work) -> Output;
     /// Calls `work` exactly once.
     fn compute(&self, work: &mut dyn FnMut());
@@ -59,9 +62,6 @@ pub trait Backend: Network + Process + Sync {
     fn random(&self, name: &str) -> Random;
     fn secret(&self, name: &str, bytes: &mut [u8]);
     fn boot_id(&self) -> String;
-
-    async fn open_dir(&self, path: &str) -> io::Result<Arc<dyn Dir>>;
-    fn file_system(&self) -> Arc<dyn FileSystem>;
 
     /// Returns `None` on a host without TLS.
     fn cryptography(&self) -> Option<&'static dyn Cryptography>;
@@ -135,6 +135,26 @@ pub trait Process {
     fn directory(&self) -> io::Result<String>;
     fn read_input(&self, path: &str) -> io::Result<String>;
     fn host_name(&self) -> io::Result<String>;
+    fn open_files_limit(&self) -> u64;
+    fn memory_limit(&self) -> Option<process::MemoryLimit>;
+    fn statics(&self) -> Arc<Statics>;
+}
+
+/// The state that this crate keeps for each process. A `static` would be shared by the processes of a simulation.
+#[derive(Default)]
+pub struct Statics {
+    pub(crate) log: crate::log::Queue,
+    pub(crate) names: crate::net::dial::KnownNames,
+}
+
+/// The backend of [`disk`](crate::disk), [`fs`](crate::fs) and [`log`](crate::log).
+#[async_trait]
+pub trait Storage {
+    async fn open_dir(&self, path: &str) -> io::Result<Arc<dyn Dir>>;
+    fn file_system(&self) -> Arc<dyn FileSystem>;
+    /// Writes the first bytes to standard error, and returns their number. It may block the thread, so only a task of
+    /// [`Backend::spawn_apart`] calls it.
+    async fn write_log(&self, bytes: &[u8]) -> io::Result<usize>;
 }
 
 /// The backend of [`tls`](crate::tls): cryptographic operations that need randomness.
@@ -148,10 +168,10 @@ pub trait Cryptography: Sync {
 /// The backend of [`net`](crate::net).
 #[async_trait]
 pub trait Network {
-    async fn connect_tcp(&self, address: &str) -> io::Result<Box<dyn TcpStream>>;
+    async fn connect_tcp(&self, address: SocketAddr) -> io::Result<Box<dyn TcpStream>>;
     /// Connects with a firewall mark on all packets. A network without marks ignores it.
     async fn connect_marked(&self, address: SocketAddr, _mark: u32) -> io::Result<Box<dyn TcpStream>> {
-        self.connect_tcp(&address.to_string()).await
+        self.connect_tcp(address).await
     }
     async fn bind_tcp(&self, address: &str) -> io::Result<Box<dyn TcpListener>>;
     async fn bind_or_stand_in(&self, address: SocketAddr) -> io::Result<Box<dyn TcpListener>>;

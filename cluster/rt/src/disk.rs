@@ -9,7 +9,9 @@
 //!
 //! - A read sees every write that completed before it, even if the process was killed and restarted in between.
 //! - Power loss keeps content and size as of the last successful [`File::sync_data`], and names as of the last
-//!   successful [`Dir::sync`]. Of later changes, any part may be kept or lost, independently for each 512-byte sector.
+//!   successful [`Dir::sync`]. Of later changes, any part may be kept or lost, independently for each name and for each
+//!   512-byte sector. A sector is kept or lost as a whole, which the store needs, because its appends share sectors
+//!   with acknowledged records.
 //! - A failed sync is final: the data that it covered may be lost, although reads still return it and a later sync
 //!   succeeds.
 //! - `StorageFull` means that a resource is exhausted for now: space, a quota, open files or memory.

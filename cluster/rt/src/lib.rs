@@ -4,8 +4,8 @@
 //! modules are a facade over a [`backend`], so the production program and the testbed link the same compiled product:
 //!
 //! ```text
-//! product ─▶ task, time, random, net, tls, disk, fs, process ─▶ dyn Backend ─┬─ real: tokio and the operating system
-//!                                                                            └─ the simulator, in the testbed only
+//! product ─▶ task, time, random, net, tls, disk, fs, log, process ─▶ dyn Backend ─┬─ real: tokio and the kernel
+//!                                                                                 └─ in the testbed: the simulator
 //! ```
 //!
 //! The backend is selected for a thread and not for the whole program, so that one test program can have real and
@@ -24,6 +24,7 @@ pub mod hash;
 pub mod http;
 pub mod knobs;
 mod live;
+pub mod log;
 pub mod net;
 pub mod process;
 pub mod random;
@@ -49,7 +50,7 @@ pub fn raise_open_files() {
 
 /// Returns this process's limit of open files and connections.
 pub fn open_files_limit() -> u64 {
-    rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
+    backend::current().open_files_limit()
 }
 
 /// Makes the threads of [`task::block_on`] call `release` periodically. An allocator with per-thread heaps can return

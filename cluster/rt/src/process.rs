@@ -1,4 +1,4 @@
-//! The process environment: environment variables, working directory, standard streams and host name.
+//! The process environment: environment variables, working directory, standard streams, limits and host name.
 //!
 //! Signals arrive through [`shutdown_signal`](crate::task::shutdown_signal).
 
@@ -10,6 +10,14 @@ use std::io;
 pub enum Stream {
     Output,
     Error,
+}
+
+/// The memory that a process may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryLimit {
+    pub bytes: u64,
+    /// What sets the limit, for messages, such as "its cgroup".
+    pub source: &'static str,
 }
 
 /// Returns the value of an environment variable, or `None` if it is unset or not UTF-8.
@@ -56,6 +64,12 @@ pub fn read_input(path: &str) -> io::Result<String> {
 /// Fails if the system does not provide it.
 pub fn host_name() -> io::Result<String> {
     backend::current().host_name()
+}
+
+/// Returns the lowest of the machine's memory, the limits of this process's cgroups and its resource limits, or `None`
+/// if the system shows none.
+pub fn memory_limit() -> Option<MemoryLimit> {
+    backend::current().memory_limit()
 }
 
 #[cfg(test)]

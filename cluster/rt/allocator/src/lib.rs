@@ -28,6 +28,13 @@ const CLASSES: usize = 64;
 /// Maximum size of the blocks on one stack. More would not stay in the processor's caches.
 const STACK_BYTES: usize = 16 << 10;
 
+/// Size above which mimalloc gives a block a page of its own.
+const LARGE_BYTES: usize = 128 << 10;
+
+/// Size of the large blocks after which a thread collects those that other threads have freed. By itself, mimalloc does
+/// so only after 100 of them, which doubled the memory of a server that read its files.
+const COLLECT_BYTES: usize = 8 << 20;
+
 #[global_allocator]
 static ALLOCATOR: Recycling = Recycling;
 
@@ -60,6 +67,7 @@ thread_local! {
         Stacks {
             by_class: [const { Stack { top: Cell::new(null_mut()), bytes: Cell::new(0) } }; CLASSES],
             allocated: Cell::new(Allocated { blocks: 0, bytes: 0 }),
+            large_bytes: Cell::new(0),
         }
     };
 }
@@ -67,6 +75,8 @@ thread_local! {
 struct Stacks {
     by_class: [Stack; CLASSES],
     allocated: Cell<Allocated>,
+    /// Size of the large blocks that were allocated since the last collection.
+    large_bytes: Cell<usize>,
 }
 
 /// Free blocks of one size. Each begins with the address of the next.
@@ -87,9 +97,22 @@ fn block_bytes(class: usize) -> usize {
 
 impl Stacks {
     fn count(&self, bytes: usize) {
+        if bytes > LARGE_BYTES {
+            self.count_large(bytes);
+        }
         let before = self.allocated.get();
         let bytes = before.bytes.wrapping_add(bytes as u64);
         self.allocated.set(Allocated { blocks: before.blocks.wrapping_add(1), bytes });
+    }
+
+    #[cold]
+    fn count_large(&self, bytes: usize) {
+        self.large_bytes.set(self.large_bytes.get().saturating_add(bytes));
+        if self.large_bytes.get() >= COLLECT_BYTES {
+            self.large_bytes.set(0);
+            // SAFETY: as in `release`.
+            unsafe { mi_collect(false) };
+        }
     }
 
     fn pop(&self, class: usize) -> Option<*mut u8> {
@@ -206,6 +229,17 @@ unsafe impl GlobalAlloc for Recycling {
 mod tests {
     use super::*;
     use std::hint::black_box;
+
+    #[test]
+    fn large_blocks_that_another_thread_frees_are_reused() {
+        let mut addresses = std::collections::BTreeSet::new();
+        for _ in 0..64 {
+            let block = black_box(vec![1_u8; 1 << 20]);
+            addresses.insert(block.as_ptr().addr());
+            std::thread::spawn(move || drop(block)).join().unwrap();
+        }
+        assert!(addresses.len() <= 32, "{}", addresses.len());
+    }
 
     #[test]
     fn blocks_keep_their_content_and_alignment() {

@@ -11,9 +11,11 @@ use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 mod clients;
+pub(crate) mod dial;
 mod filter;
 mod prefixed;
 mod range;
@@ -28,6 +30,12 @@ pub use redirect::{Backends, Names, Redirects, add_address, remove_address, set_
 pub use udp::UdpSocket;
 pub use unix::{UnixListener, UnixStream};
 
+/// Maximum number of connections that wait to be accepted. Equals Linux's default `net.core.somaxconn`.
+pub const BACKLOG: u32 = 4096;
+
+/// Time after which a connection fails if its peer acknowledges nothing. Linux's default is 15 minutes.
+pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// A TCP connection: an ordered stream of bytes in each direction. Dropping it closes it; data already written is still
 /// delivered.
 pub struct TcpStream {
@@ -37,7 +45,8 @@ pub struct TcpStream {
 }
 
 impl TcpStream {
-    /// Connects to `address`, `host:port` or `ip:port`, trying the addresses of a name one after the other.
+    /// Connects to `address`, `host:port` or `ip:port`, trying the addresses of a name in their order. If the
+    /// lookup is slow or fails for now, uses the addresses of the last one.
     ///
     /// A host that is down or partitioned does not respond: limit the wait with [`timeout`](crate::time::timeout).
     ///
@@ -45,7 +54,7 @@ impl TcpStream {
     /// `ConnectionRefused` if there is no listener, `TimedOut` after about two minutes without a response,
     /// `InvalidInput` if `address` is malformed, others if the name is not known. Retrying later may help in all cases.
     pub async fn connect(address: &str) -> io::Result<TcpStream> {
-        Ok(TcpStream { socket: backend::current().connect_tcp(address).await?, tls: None })
+        Ok(TcpStream { socket: dial::connect(address).await?, tls: None })
     }
 
     /// Connects as [`TcpStream::connect`] does, and secures the connection as `tls` configures. The server's
@@ -225,7 +234,7 @@ fn first_shared<T>(owners: &[u32], share: impl Fn(u32) -> io::Result<T>) -> Opti
 /// Resolves `address`. An `ip:port` resolves to itself without a lookup.
 ///
 /// # Errors
-/// `InvalidInput` if `address` is malformed, others if the name is not known.
+/// `InvalidInput` if `address` is malformed, `NotFound` if the name does not exist, others if no name server responds.
 pub async fn lookup_host(address: &str) -> io::Result<Vec<SocketAddr>> {
     backend::current().lookup_host(address).await
 }

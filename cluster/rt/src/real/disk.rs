@@ -302,7 +302,7 @@ async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + 
 }
 
 /// Maps all errors for exhausted resources (space, quota, open files, memory) to `StorageFull`.
-fn map_exhaustion(error: io::Error) -> io::Error {
+pub fn map_exhaustion(error: io::Error) -> io::Error {
     const EXHAUSTED: [Errno; 4] = [Errno::DQUOT, Errno::MFILE, Errno::NFILE, Errno::NOMEM];
     match error.raw_os_error() {
         Some(number) if EXHAUSTED.contains(&Errno::from_raw_os_error(number)) => {

@@ -3,6 +3,7 @@
 mod disk;
 mod folder;
 mod fs;
+mod memory;
 mod net;
 mod pools;
 mod process;
@@ -10,7 +11,9 @@ mod remove;
 mod stand_in;
 mod walk;
 
-use crate::backend::{self, Backend, Cryptography, FileSystem, Output, Signer, Supervision, Task, Timer, Work};
+use crate::backend::{
+    self, Backend, Cryptography, FileSystem, Output, Signer, Storage, Supervision, Task, Timer, Work,
+};
 use crate::cpu::{self, Pool};
 use crate::random::Random;
 use crate::task::{BoxFuture, JoinError, downcast};
@@ -22,13 +25,14 @@ use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use rustix::rand::{GetRandomFlags, getrandom};
 use rustls::crypto::CryptoProvider;
 
-use std::io;
+use std::io::{self, Write};
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant, SystemTime};
 use tokio::signal::unix::{SignalKind, signal};
 
+pub use disk::map_exhaustion;
 pub(crate) use pools::{RELEASE_MEMORY, block_on};
 
 pub(crate) struct Real;
@@ -37,6 +41,12 @@ pub(crate) struct Real;
 impl Backend for Real {
     fn spawn(&self, _: &'static str, _: Option<Supervision>, future: BoxFuture<'static, Output>) -> Box<dyn Task> {
         Box::new(pools::runtime(Pool::entered()).spawn(future))
+    }
+
+    fn spawn_apart(&self, name: &'static str, future: BoxFuture<'static, ()>) -> io::Result<()> {
+        let run =
+            move || tokio::runtime::Builder::new_current_thread().enable_time().build().map(|it| it.block_on(future));
+        std::thread::Builder::new().name(name.to_owned()).spawn(run).map(drop)
     }
 
     async fn unblock(&self, name: &'static str, work: Work) -> Output {
@@ -125,6 +135,17 @@ impl Backend for Real {
         }
     }
 
+    fn cryptography(&self) -> Option<&'static dyn Cryptography> {
+        Some(&Real)
+    }
+
+    fn default_signer(&self) -> Option<Arc<dyn Signer>> {
+        None
+    }
+}
+
+#[async_trait]
+impl Storage for Real {
     async fn open_dir(&self, path: &str) -> io::Result<Arc<dyn backend::Dir>> {
         Ok(Arc::new(disk::Dir::open(path).await?))
     }
@@ -133,12 +154,8 @@ impl Backend for Real {
         Arc::new(Real)
     }
 
-    fn cryptography(&self) -> Option<&'static dyn Cryptography> {
-        Some(&Real)
-    }
-
-    fn default_signer(&self) -> Option<Arc<dyn Signer>> {
-        None
+    async fn write_log(&self, bytes: &[u8]) -> io::Result<usize> {
+        io::stderr().write(bytes)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::Real;
 use super::stand_in::{self, FallbackGuard};
 use crate::backend::{self, KernelChange, Network};
-use crate::net::{OwnedReadHalf, OwnedWriteHalf};
+use crate::net::{BACKLOG, OwnedReadHalf, OwnedWriteHalf, SILENCE_TIMEOUT};
 use async_trait::async_trait;
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 use socket2::Socket;
@@ -18,12 +18,12 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 const KEEPALIVE_PROBES: u32 = 3;
 
-/// Maximum number of connections waiting to be accepted. Equals Linux's default `net.core.somaxconn`.
-const BACKLOG: u32 = 4096;
+/// The texts of `EAI_NONAME` and `EAI_NODATA` in glibc and musl. The standard library keeps only the text of the error.
+const UNKNOWN_NAME: [&str; 4] = ["not known", "No address associated", "does not resolve", "no usable address"];
 
 #[async_trait]
 impl Network for Real {
-    async fn connect_tcp(&self, address: &str) -> io::Result<Box<dyn backend::TcpStream>> {
+    async fn connect_tcp(&self, address: SocketAddr) -> io::Result<Box<dyn backend::TcpStream>> {
         Ok(Box::new(connect(address).await?))
     }
 
@@ -79,7 +79,13 @@ impl Network for Real {
     }
 
     async fn lookup_host(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
-        Ok(tokio::net::lookup_host(address).await?.collect())
+        match tokio::net::lookup_host(address).await {
+            Ok(found) => Ok(found.collect()),
+            Err(error) if UNKNOWN_NAME.iter().any(|text| error.to_string().contains(text)) => {
+                Err(io::Error::new(ErrorKind::NotFound, error))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     fn configure(&self, _: KernelChange) -> io::Result<()> {
@@ -87,11 +93,8 @@ impl Network for Real {
     }
 }
 
-async fn connect(address: &str) -> io::Result<TcpStream> {
-    let stream = match stand_in::of(address) {
-        Some(instead) => TcpStream::connect(instead).await?,
-        None => TcpStream::connect(address).await?,
-    };
+async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(stand_in::of(address).unwrap_or(address)).await?;
     enable_keepalive(&stream)?;
     Ok(stream)
 }
@@ -138,7 +141,7 @@ fn enable_keepalive(stream: &TcpStream) -> io::Result<()> {
         .with_interval(KEEPALIVE_INTERVAL)
         .with_retries(KEEPALIVE_PROBES);
     socket.set_tcp_keepalive(&alive)?;
-    socket.set_tcp_user_timeout(Some(KEEPALIVE_IDLE + KEEPALIVE_INTERVAL * KEEPALIVE_PROBES))
+    socket.set_tcp_user_timeout(Some(SILENCE_TIMEOUT))
 }
 
 async fn is_stale_socket(path: &str) -> bool {
@@ -243,8 +246,8 @@ mod tests {
     fn keepalive_is_enabled_on_both_ends() {
         crate::task::block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let address = listener.local_addr().unwrap().to_string();
-            let (near, far) = tokio::join!(connect(&address), accept(&listener));
+            let address = listener.local_addr().unwrap();
+            let (near, far) = tokio::join!(connect(address), accept(&listener));
             for stream in [near.unwrap(), far.unwrap().0] {
                 let socket = socket2::SockRef::from(&stream);
                 assert!(socket.keepalive().unwrap());

@@ -1,9 +1,11 @@
 //! The real process environment.
 
 use super::Real;
-use crate::backend::Process;
-use crate::process::Stream;
+use crate::backend::{Process, Statics};
+use crate::process::{MemoryLimit, Stream};
+use rustix::process::{Resource, getrlimit};
 use std::io::{self, IsTerminal, Write};
+use std::sync::{Arc, LazyLock};
 
 impl Process for Real {
     fn variable(&self, name: &str) -> Option<String> {
@@ -35,5 +37,19 @@ impl Process for Real {
 
     fn host_name(&self) -> io::Result<String> {
         Ok(std::fs::read_to_string("/proc/sys/kernel/hostname")?.trim().to_owned())
+    }
+
+    fn open_files_limit(&self) -> u64 {
+        getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+    }
+
+    fn memory_limit(&self) -> Option<MemoryLimit> {
+        let own = [Resource::Data, Resource::As].into_iter().filter_map(|it| getrlimit(it).current).min();
+        super::memory::limit(own, &|path| std::fs::read_to_string(path).ok())
+    }
+
+    fn statics(&self) -> Arc<Statics> {
+        static STATICS: LazyLock<Arc<Statics>> = LazyLock::new(Arc::default);
+        Arc::clone(&STATICS)
     }
 }

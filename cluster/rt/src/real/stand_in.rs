@@ -44,12 +44,8 @@ pub(super) async fn bind(wanted: SocketAddr) -> io::Result<(TcpListener, Fallbac
 }
 
 /// Returns the fallback address for `address`, if there is one.
-pub(super) fn of(address: &str) -> Option<SocketAddr> {
-    let stand_ins = lock();
-    if stand_ins.is_empty() {
-        return None;
-    }
-    stand_ins.get(&address.parse().ok()?).copied()
+pub(super) fn of(address: SocketAddr) -> Option<SocketAddr> {
+    lock().get(&address).copied()
 }
 
 fn lock() -> MutexGuard<'static, BTreeMap<SocketAddr, SocketAddr>> {

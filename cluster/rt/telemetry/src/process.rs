@@ -7,7 +7,7 @@ const MAX_BYTES: usize = 1 << 20;
 /// `USER_HZ`, the unit of times in `/proc` on all supported architectures.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Adds `process_*`. Omits values that the system does not provide.
+/// Adds `process_*`, and the losses of the log. Omits values that the system does not provide.
 pub async fn write(text: &mut Text) {
     let (stat, status) = (read("/proc/self/stat").await, read("/proc/self/status").await);
     if let Some((cpu, started)) = times(&stat, &read("/proc/stat").await) {
@@ -28,6 +28,8 @@ pub async fn write(text: &mut Text) {
     if let Some(limit) = number_after(&read("/proc/self/limits").await, "Max open files") {
         text.gauge("process_max_fds", "Limit of open file descriptors.", limit);
     }
+    let help = "Log lines that were dropped because standard error did not accept them in time.";
+    text.counter("seaworthy_log_lines_dropped_total", help, rt::log::dropped());
 }
 
 /// Adds `kubernetes_build_info` for a version such as `v1.35.0`.

@@ -1,15 +1,16 @@
 //! The backend of `rt` in a simulation. It serves each call from the process whose task is running.
 
+use crate::calls::Guarded;
 use crate::context::{self, NodeContext};
 use crate::cryptography::Seeded;
 use crate::signer::HashSigner;
 use crate::{Executor, cpu, net, turmoil};
 use async_trait::async_trait;
 use rt::backend::{
-    Backend, Cryptography, Dir, FileSystem, KernelChange, Network, Output, Process, REAL, Signer, Stream, Supervision,
-    Task, TcpListener, TcpStream, Timer, UdpSocket, UnixListener, Work,
+    Backend, Cryptography, Dir, FileSystem, KernelChange, Network, Output, Process, REAL, Signer, Statics, Storage,
+    Stream, Supervision, Task, TcpListener, TcpStream, Timer, UdpSocket, UnixListener, Work,
 };
-use rt::process;
+use rt::process::{self, MemoryLimit};
 use rt::random::Random;
 use rt::task::{BoxFuture, yield_now};
 use std::future::poll_fn;
@@ -17,7 +18,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-pub(crate) struct Simulated;
+pub(crate) static SIMULATED: Guarded<Machine> = Guarded::new(Machine);
+
+/// The calls that can fail, without their faults.
+pub(crate) struct Machine;
+
+/// The hard limit that systemd gives to a service.
+const OPEN_FILES_LIMIT: u64 = 524_288;
 
 const HAS_CONTEXT: &str = "this backend is selected together with a context";
 
@@ -30,12 +37,12 @@ fn with_node<R>(read: impl FnOnce(&NodeContext) -> R) -> R {
     context::with(read).expect(HAS_CONTEXT)
 }
 
-fn has_real_files() -> bool {
+pub(crate) fn has_real_files() -> bool {
     with_node(|node| node.world.is_test_host())
 }
 
 #[async_trait]
-impl Backend for Simulated {
+impl Backend for Guarded<Machine> {
     fn spawn(
         &self,
         name: &'static str,
@@ -43,6 +50,11 @@ impl Backend for Simulated {
         future: BoxFuture<'static, Output>,
     ) -> Box<dyn Task> {
         node().spawn_erased(name, supervision, future)
+    }
+
+    fn spawn_apart(&self, name: &'static str, future: BoxFuture<'static, ()>) -> io::Result<()> {
+        drop(node().spawn(name, future));
+        Ok(())
     }
 
     async fn unblock(&self, _: &'static str, work: Work) -> Output {
@@ -102,6 +114,17 @@ impl Backend for Simulated {
         with_node(|node| node.world.boot_id(node.host))
     }
 
+    fn cryptography(&self) -> Option<&'static dyn Cryptography> {
+        with_node(|node| node.world.has_tls()).then_some(&Seeded)
+    }
+
+    fn default_signer(&self) -> Option<Arc<dyn Signer>> {
+        self.cryptography().is_none().then(|| Arc::new(HashSigner) as _)
+    }
+}
+
+#[async_trait]
+impl Storage for Machine {
     async fn open_dir(&self, path: &str) -> io::Result<Arc<dyn Dir>> {
         let path = process::absolute(path)?;
         if has_real_files() {
@@ -114,16 +137,12 @@ impl Backend for Simulated {
         if has_real_files() { REAL.file_system() } else { node().disk.clone() }
     }
 
-    fn cryptography(&self) -> Option<&'static dyn Cryptography> {
-        with_node(|node| node.world.has_tls()).then_some(&Seeded)
-    }
-
-    fn default_signer(&self) -> Option<Arc<dyn Signer>> {
-        self.cryptography().is_none().then(|| Arc::new(HashSigner) as _)
+    async fn write_log(&self, bytes: &[u8]) -> io::Result<usize> {
+        self.write(process::Stream::Error, &String::from_utf8_lossy(bytes)).map(|()| bytes.len())
     }
 }
 
-impl Process for Simulated {
+impl Process for Machine {
     fn variable(&self, name: &str) -> Option<String> {
         with_node(|node| node.attached.environment.variables.get(name).cloned())
     }
@@ -156,15 +175,28 @@ impl Process for Simulated {
     fn host_name(&self) -> io::Result<String> {
         Ok(with_node(|node| node.name.to_string()))
     }
+
+    fn open_files_limit(&self) -> u64 {
+        OPEN_FILES_LIMIT
+    }
+
+    fn memory_limit(&self) -> Option<MemoryLimit> {
+        let bytes = with_node(|node| node.world.host(node.host).memory_bytes)?;
+        Some(MemoryLimit { bytes, source: "the machine" })
+    }
+
+    fn statics(&self) -> Arc<Statics> {
+        with_node(|node| Arc::clone(&node.statics))
+    }
 }
 
 #[async_trait]
-impl Network for Simulated {
-    async fn connect_tcp(&self, address: &str) -> io::Result<Box<dyn TcpStream>> {
+impl Network for Machine {
+    async fn connect_tcp(&self, address: SocketAddr) -> io::Result<Box<dyn TcpStream>> {
         let node = node();
         match &node.executor {
             Executor::Madsim(_) => Ok(Box::new(net::Stream::connect(&node, address).await?)),
-            Executor::Turmoil(_) => Ok(Box::new(net::turmoil::connect(&node, address).await?)),
+            Executor::Turmoil(_) => Ok(Box::new(net::turmoil::connect(address).await?)),
         }
     }
 

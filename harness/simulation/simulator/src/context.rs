@@ -14,12 +14,14 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
-use crate::backend::Simulated;
+use crate::backend::SIMULATED;
+use crate::calls::Calls;
 use crate::child::Attached;
 use crate::cpu::Cpu;
 use crate::disk::SimDisk;
 use crate::seeds::seed_of;
 use crate::{Executor, HostId, TaskFaults, World};
+use rt::backend::Statics;
 use rt::random::Random;
 
 /// The identity and resources of a simulated process. Each start of a process creates one, which all its tasks share.
@@ -32,6 +34,8 @@ pub(crate) struct NodeContext {
     pub(crate) world: World,
     pub(crate) disk: Arc<SimDisk>,
     pub(crate) cpu: Arc<Cpu>,
+    pub(crate) calls: Arc<Calls>,
+    pub(crate) statics: Arc<Statics>,
     pub(crate) executor: Executor,
     pub(crate) task_faults: TaskFaults,
     /// For each name, a token that every live task of that name shares.
@@ -54,6 +58,8 @@ impl NodeContext {
             world: world.clone(),
             disk: entry.disk.clone(),
             cpu: entry.cpu.clone(),
+            calls: entry.calls.clone(),
+            statics: Arc::default(),
             executor: world.new_executor(host, &entry.name),
             task_faults: TaskFaults::new(entry.fault_hits.clone()),
             attached,
@@ -97,7 +103,7 @@ impl<'a> Entered<'a> {
     /// Swaps the context instead of cloning it, because this runs on every poll of every task.
     fn new(node: &'a mut Option<Arc<NodeContext>>) -> Self {
         CURRENT.with_borrow_mut(|current| std::mem::swap(current, node));
-        Entered { previous: node, _backend: rt::backend::enter(&Simulated) }
+        Entered { previous: node, _backend: rt::backend::enter(&SIMULATED) }
     }
 }
 

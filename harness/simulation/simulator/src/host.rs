@@ -14,6 +14,7 @@
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
+use crate::calls::Calls;
 use crate::child::Attached;
 use crate::context::NodeContext;
 use crate::cpu::Cpu;
@@ -62,6 +63,9 @@ pub(super) struct Host {
     pub(super) name: Arc<str>,
     pub(super) disk: Arc<SimDisk>,
     pub(super) cpu: Arc<Cpu>,
+    pub(super) calls: Arc<Calls>,
+    /// The memory that its processes are told of. Nothing enforces it.
+    pub(super) memory_bytes: Option<u64>,
     program: Option<Program>,
     /// Number of processes started.
     pub(super) starts: u64,
@@ -97,6 +101,8 @@ impl World {
             name: name.into(),
             disk: Arc::new(SimDisk::new(self.disk_config(), Random::from_seed(seed))),
             cpu: Arc::default(),
+            calls: Arc::new(Calls::new(self.lists_calls())),
+            memory_bytes: None,
             program: None,
             starts: 0,
             boots: 0,

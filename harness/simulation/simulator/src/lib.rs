@@ -38,6 +38,7 @@ compile_error!("madsim needs `--cfg madsim`, which .cargo/config.toml sets: unse
 
 mod agenda;
 mod backend;
+mod calls;
 mod child;
 mod context;
 mod cpu;
@@ -70,6 +71,7 @@ use madsim::runtime::Runtime;
 use turmoil::Machine;
 
 pub(crate) use agenda::{Agenda, Ns};
+pub use calls::{CallEffect, CallFault, Errno, Listing, Operation, operations};
 pub use child::{Child, Environment, ExitStatus};
 pub use host::{Exit, ExitReason};
 pub use panics::Panicked;
@@ -120,6 +122,8 @@ pub struct Config {
     pub tls: bool,
     /// True to measure the cost of each kind of task. Does not influence the simulation.
     pub profile: bool,
+    /// True to list the calls of each host for [`World::calls`]. Does not influence the simulation.
+    pub lists_calls: bool,
     /// Deliberate misbehavior of the network to enable, for testing checks.
     pub lies: Lies,
 }

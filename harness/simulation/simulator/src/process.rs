@@ -149,6 +149,7 @@ impl Future for Task {
             return poll;
         }
         let since = this.meter.map(|_| profile::ticks());
+        crate::calls::TASK.set(this.name);
         let task = &mut this.task;
         let step = |cx: &mut Context<'_>| catch_unwind(AssertUnwindSafe(|| Pin::new(task).poll(cx)));
         let polled = ready!(this.usage.step(&this.node.cpu, &this.node.world, cx, step));

@@ -5,7 +5,7 @@
 //! panic ends only its task.
 
 use crate::world::HARNESS;
-use crate::{Child, Config, Environment, World};
+use crate::{CallFault, Child, Config, Environment, World};
 use madsim::runtime::Runtime;
 use rt::task::BoxFuture;
 use rt::time::Timestamp;
@@ -56,6 +56,16 @@ impl TestHost {
     /// Starts a process.
     pub fn execute(&self, environment: Environment, program: BoxFuture<'static, u8>) -> Child {
         self.block_on(async { self.world.execute(HARNESS, environment, program) })
+    }
+
+    /// Starts a fault of the calls of all processes, or ends it with `None`. It cannot hit calls of [`rt::disk`].
+    pub fn set_call_fault(&self, fault: Option<CallFault>) {
+        self.block_on(async { self.world.set_call_fault(HARNESS, 0, fault) });
+    }
+
+    /// Sets the memory that processes find when they start.
+    pub fn set_memory(&self, bytes: u64) {
+        self.world.set_memory(HARNESS, Some(bytes));
     }
 
     /// Sets the wall clock.

@@ -262,6 +262,11 @@ impl World {
         self.host(host).disk.set_capacity(bytes);
     }
 
+    /// Sets the memory that the processes of `host` are told of.
+    pub fn set_memory(&self, host: HostId, bytes: Option<u64>) {
+        self.host(host).memory_bytes = bytes;
+    }
+
     /// Replaces the disk of `host`, whose power must be off, by an empty one.
     ///
     /// Panics if `host` has power.
@@ -458,6 +463,10 @@ impl World {
 
     pub(super) fn has_tls(&self) -> bool {
         self.0.config.tls
+    }
+
+    pub(super) fn lists_calls(&self) -> bool {
+        self.0.config.lists_calls
     }
 
     pub(super) fn is_test_host(&self) -> bool {

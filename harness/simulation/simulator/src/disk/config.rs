@@ -70,8 +70,8 @@ lies! {
         unsynced_names_survive,
         /// No change of a directory survives power loss, even after a successful sync.
         synced_names_are_lost,
-        /// A later change of a directory may survive although an earlier one is lost.
-        names_change_their_order,
+        /// A change of a directory survives only together with all earlier ones.
+        names_keep_their_order,
         /// A later successful sync also covers the data of a failed one.
         failed_sync_is_made_up_for,
         /// Data that a failed sync covered disappears from the cache at once.

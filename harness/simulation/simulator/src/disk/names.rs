@@ -1,12 +1,14 @@
 //! The entries of a simulated directory: the cached ones, the durable ones, and the pending changes. Has no side
 //! effects.
 //!
-//! Changes become durable in order, as in a journaling file system: a power loss leaves the directory as it was
-//! after the last synced change or after a later one.
+//! A power loss keeps any of the changes since the last sync. Only changes of the same name keep their order.
 
 use super::Lies;
 use rt::random::Random;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// Probability that an unsynced change survives, in thousandths. It is above half, so that sequences survive too.
+const SURVIVAL_PERMILLE: u32 = 650;
 
 /// Number of changes that a directory had when a sync began.
 #[derive(Clone, Copy, Debug)]
@@ -78,18 +80,18 @@ impl<T: Clone> Names<T> {
         }
     }
 
-    /// Discards the cache. A random prefix of the unsynced changes becomes durable.
+    /// Discards the cache. A random part of the unsynced changes becomes durable.
     pub(super) fn power_loss(&mut self, random: &mut Random, lies: &Lies) {
-        let survivors = match self.pending.len() {
-            0 => 0,
-            _ if lies.synced_names_are_lost => 0,
-            n if lies.unsynced_names_survive => n as u64,
-            n => random.below(n as u64 + 1),
-        };
-        for (i, change) in std::mem::take(&mut self.pending).into_iter().enumerate() {
-            let survives = if lies.names_change_their_order { random.chance(500) } else { (i as u64) < survivors };
-            if survives {
+        let mut lost = BTreeSet::new();
+        for change in std::mem::take(&mut self.pending) {
+            let is_lucky =
+                !lies.synced_names_are_lost && (lies.unsynced_names_survive || random.chance(SURVIVAL_PERMILLE));
+            let follows_loss = change.names().iter().any(|name| lost.contains(*name))
+                || (lies.names_keep_their_order && !lost.is_empty());
+            if is_lucky && !follows_loss {
                 change.apply(&mut self.durable);
+            } else {
+                lost.extend(change.names().map(str::to_owned));
             }
         }
         self.cached = self.durable.clone();
@@ -97,6 +99,13 @@ impl<T: Clone> Names<T> {
 }
 
 impl<T: Clone> Change<T> {
+    fn names(&self) -> [&str; 2] {
+        match self {
+            Change::Put { name, .. } | Change::Remove { name } => [name, name],
+            Change::Rename { from, to } => [from, to],
+        }
+    }
+
     fn apply(&self, names: &mut BTreeMap<String, T>) {
         match self {
             Change::Put { name, node } => {
@@ -140,10 +149,11 @@ mod tests {
     }
 
     #[test]
-    fn power_loss_leaves_the_state_after_some_change() {
+    fn power_loss_keeps_any_changes_but_those_of_one_name_in_order() {
         assert_eq!(after_power_loss(&["+a", "+b", "s"]), ["a b"]);
-        assert_eq!(after_power_loss(&["+a", "+b"]), ["", "a", "a b"]);
-        assert_eq!(after_power_loss(&["+a", "s", "a>b", "+c"]), ["a", "b", "b c"]);
+        assert_eq!(after_power_loss(&["+a", "+b"]), ["", "a", "a b", "b"]);
+        assert_eq!(after_power_loss(&["+a", "s", "a>b", "+c"]), ["a", "a c", "b", "b c"]);
+        assert_eq!(after_power_loss(&["+a", "a>b", "+a"]), ["", "a", "a b", "b"]);
         assert_eq!(after_power_loss(&["+a", "+b", "s", "a>b"]), ["a b", "b"]);
         assert_eq!(after_power_loss(&["+a", "s", "-a", "s"]), [""]);
     }

@@ -18,10 +18,6 @@ use super::event::{CLIENT, Kind, SERVER};
 use super::link::Passage;
 use super::{Backlog, FIRST_PORT, LAST_PORT, Network};
 
-/// Maximum number of connections that wait to be accepted: the value that tokio requests from Linux. Further clients
-/// have to retry.
-const BACKLOG: usize = 1024;
-
 thread_local! {
     /// The address of the pod for which the current task connects.
     pub(crate) static SOURCE: Cell<Option<IpAddr>> = const { Cell::new(None) };
@@ -112,7 +108,7 @@ impl Network {
             at.set_ip(self.hosts[host].address);
         }
         match self.hosts[host].listeners.get(&at) {
-            Some(backlog) if backlog.queue.len() < BACKLOG => {
+            Some(backlog) if backlog.queue.len() < rt::net::BACKLOG as usize => {
                 self.connections[c as usize].server_epoch = self.hosts[host].epoch;
                 self.send_syn_ack(c, now);
             }

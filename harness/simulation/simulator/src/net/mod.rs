@@ -96,9 +96,9 @@ pub struct TcpConfig {
 }
 
 impl Default for TcpConfig {
-    /// Linux's defaults: tcp_retries2 = 15 and tcp_syn_retries = 6.
+    /// The product's setting, and Linux's default of tcp_syn_retries = 6.
     fn default() -> Self {
-        TcpConfig { retry_limit: Duration::from_secs(924), connect_limit: Duration::from_secs(127) }
+        TcpConfig { retry_limit: rt::net::SILENCE_TIMEOUT, connect_limit: Duration::from_secs(127) }
     }
 }
 

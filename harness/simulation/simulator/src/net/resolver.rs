@@ -10,7 +10,7 @@ use crate::context::NodeContext;
 
 use super::Network;
 
-/// Duration of name lookups. The resolver is outside of the simulated network, so faults do not affect it.
+/// Duration of name lookups. The resolver is outside of the simulated network, so only faults of calls affect it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResolverConfig {
     /// Shortest duration.

@@ -198,18 +198,7 @@ struct ReadHalf(Arc<Socket>);
 struct WriteHalf(Arc<Socket>);
 
 impl Stream {
-    pub(crate) async fn connect(node: &Arc<NodeContext>, address: &str) -> io::Result<Stream> {
-        let mut last = io::Error::from(ErrorKind::InvalidInput);
-        for address in resolver::lookup(node, address).await? {
-            match Stream::connect_to(node, address).await {
-                Ok(stream) => return Ok(stream),
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
-    }
-
-    async fn connect_to(node: &Arc<NodeContext>, to: SocketAddr) -> io::Result<Stream> {
+    pub(crate) async fn connect(node: &Arc<NodeContext>, to: SocketAddr) -> io::Result<Stream> {
         let network = node.world.shared_network();
         let route = lock(&network).route(node.host.0, to);
         let Route::To(to) = route else { return Err(ErrorKind::ConnectionRefused.into()) };

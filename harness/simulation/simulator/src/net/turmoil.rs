@@ -18,8 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::TcpConfig;
 use crate::context::NodeContext;
 
-pub(crate) async fn connect(node: &Arc<NodeContext>, address: &str) -> io::Result<Stream> {
-    let to = resolve(node, address).await?;
+pub(crate) async fn connect(to: SocketAddr) -> io::Result<Stream> {
     let limit = TcpConfig::default().connect_limit;
     tokio::time::timeout(limit, TcpStream::connect(to)).await.map_err(|_| ErrorKind::TimedOut)?.map(Stream)
 }

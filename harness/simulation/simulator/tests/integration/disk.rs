@@ -57,7 +57,7 @@ statements! {
     a_replaced_disk_is_empty: [],
     killing_a_process_keeps_what_it_wrote: [kill_loses_page_cache],
     names_may_be_lost_until_their_directory_is_synced: [unsynced_names_survive],
-    names_survive_in_the_order_of_their_changes: [names_change_their_order],
+    names_survive_out_of_order: [names_keep_their_order],
     a_rename_is_atomic: [unsynced_names_survive, synced_names_are_lost],
     a_failed_sync_of_a_directory_leaves_its_changes_to_the_next: [synced_names_are_lost],
     data_of_a_failed_sync_is_lost_despite_later_syncs:
@@ -304,9 +304,9 @@ mod checks {
         assert!(found.contains(&0) && found.contains(&1), "{found:?}");
     }
 
-    pub async fn names_survive_in_the_order_of_their_changes(scene: Scene) {
+    pub async fn names_survive_out_of_order(scene: Scene) {
         let all = ["a", "b", "c", "d", "e", "f"];
-        let mut lengths = Vec::new();
+        let mut has_gap = false;
         for round in 0..20 {
             let name = format!("round{round}");
             let there = name.clone();
@@ -322,10 +322,9 @@ mod checks {
                 .await;
             scene.power_cycle().await;
             let found = scene.with(move |dir| async move { dir.sub(&name).await?.list().await }).await;
-            assert_eq!(found, all[..found.len()]);
-            lengths.push(found.len());
+            has_gap |= found != all[..found.len()];
         }
-        assert!(lengths.iter().any(|&length| 0 < length && length < all.len()), "{lengths:?}");
+        assert!(has_gap);
     }
 
     pub async fn a_rename_is_atomic(scene: Scene) {

@@ -1,6 +1,7 @@
 //! The simulators, tested through `rt` as product code uses them.
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+mod calls;
 mod children;
 mod clocks;
 mod common;

@@ -85,6 +85,9 @@ pub fn violations(file: &str, text: &str) -> Vec<String> {
     } else if file == "cluster/seaworthy/src/logs.rs" {
         // A module of the binary, which no simulated host runs.
         &[&["std", "io", "stderr"]]
+    } else if file == "cluster/rt/allocator/src/lib.rs" {
+        // Its tests free blocks on other threads.
+        &[&["std", "thread", "spawn"]]
     } else if file == "cluster/cloud/src/aws/call.rs" {
         // aws-sigv4 takes rt's time in the standard library's type.
         &[&["std", "time", "UNIX_EPOCH"]]

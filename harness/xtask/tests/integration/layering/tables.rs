@@ -46,6 +46,7 @@ const WITHOUT_KNOB: &[(&str, &[&str])] = &[
         &["seaworthy/src/", "seaworthy/why/", "cloud/src/aws/", "node/cri/", "node/plugins/"],
     ),
     ("only tests or hollow containers have it", &["tests", "scheduler/cost.rs", "node/hollow/"]),
+    ("the kernel runs it, and long faults outlast it", &["SILENCE_TIMEOUT"]),
     ("it is no timer", &["CERTIFICATES_BACKDATED", "SELF_SIGNED_LIFETIME", "HOOK_TIMEOUT"]),
 ];
 

@@ -377,9 +377,9 @@ mod checks {
         client.write_u8(1).await.unwrap();
         let (read, took) = scene.time(timeout(s(2000), client.read_u8())).await;
         assert_eq!(kind(read.unwrap()), Some(ErrorKind::TimedOut));
-        assert!(took.abs_diff(s(924)) < s(1), "{took:?}");
+        assert!(took.abs_diff(s(120)) < s(1), "{took:?}");
         let tries = scene.world.stats().network.lost - lost;
-        assert!((14..=18).contains(&tries), "Linux gives up after 15 retries: {tries}");
+        assert!((9..=11).contains(&tries), "a timeout of 0.2 s doubles nine times in two minutes: {tries}");
         assert_eq!(kind(client.write(b"x").await), Some(ErrorKind::BrokenPipe));
         assert!(timeout(s(5000), server.read_u8()).await.is_err(), "the idle side never learns");
         scene.join();
@@ -436,7 +436,7 @@ mod checks {
         assert!(about(took, ms(10)), "no acknowledgement is needed to go on: {took:?}");
         let (read, took) = scene.time(client.read_u8()).await;
         assert_eq!(kind(read), Some(ErrorKind::TimedOut), "what arrived was never acknowledged");
-        assert!(took.abs_diff(s(924)) < s(1), "{took:?}");
+        assert!(took.abs_diff(s(120)) < s(1), "{took:?}");
     }
 
     pub async fn writing_to_a_closed_end_is_reset(scene: Scene) {
