@@ -1,7 +1,9 @@
-//! Logs on standard error.
+//! Logs on standard error, through [`rt::log`].
 
 use seaworthy::cli::LogFormat;
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{IsTerminal, stderr};
+use std::panic::PanicHookInfo;
 use tracing_subscriber::EnvFilter;
 
 /// Starts logging in `format`, with `filter`.
@@ -10,12 +12,19 @@ use tracing_subscriber::EnvFilter;
 /// Fails if the filter is invalid.
 pub fn start(format: LogFormat, filter: &str) -> Result<(), String> {
     let filter = parse(filter)?;
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(stderr);
+    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| rt::log::Writer);
     match format {
         LogFormat::Human => builder.with_ansi(stderr().is_terminal()).init(),
         LogFormat::Json => builder.json().flatten_event(true).init(),
     }
+    std::panic::set_hook(Box::new(log_panic));
     Ok(())
+}
+
+/// Replaces the default hook, which would wait for a stalled stream, and so keep the task from being restarted.
+fn log_panic(panic: &PanicHookInfo<'_>) {
+    let backtrace = Some(Backtrace::capture()).filter(|it| it.status() == BacktraceStatus::Captured);
+    rt::log::write(format!("a task {panic}\n{}", backtrace.map(|it| it.to_string()).unwrap_or_default()));
 }
 
 /// Parses a filter. The targets that are for trials, and not for operators, stay off unless it names them.

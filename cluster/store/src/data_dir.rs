@@ -22,7 +22,7 @@ use std::sync::Mutex;
 
 const LOCK: &str = "LOCK";
 const JOINING: &str = "JOINING";
-const VERSION: &str = "VERSION";
+pub(crate) const VERSION: &str = "VERSION";
 const VERSION_TMP: &str = "VERSION.tmp";
 const DAMAGED: &str = "damaged-";
 /// Names that a directory may contain and still count as new: leftovers of an interrupted start, and what file systems

@@ -9,6 +9,7 @@
 //! All decisions are synchronous and pure: [`state`] and its parts, [`watch`], [`lease::Lessor`]. Tasks, sockets, disks
 //! and clocks are in the code around them: the server and the [`client`].
 
+mod bad_sector;
 pub mod client;
 pub mod command;
 pub mod data_dir;

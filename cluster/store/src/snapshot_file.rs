@@ -12,6 +12,7 @@
 //!
 //! **Invariant:** loading returns exactly what was saved, or an error (`every_bit_flip_and_truncation_is_detected`).
 
+use crate::bad_sector::{self, ReadError};
 use crate::refusal::REMEDY;
 use bytes::{BufMut, Bytes, BytesMut};
 use raft::SnapshotMeta;
@@ -130,20 +131,24 @@ impl SnapshotDir {
         Ok(())
     }
 
-    /// Loads and verifies the newest snapshot. Returns its data in chunks of 64 KiB; the last may be shorter.
+    /// Loads and verifies the newest snapshot. Passes its data to `consume` as it is read, in chunks of 64 KiB; the
+    /// last may be shorter.
     ///
     /// # Errors
     /// See [`SnapshotError`]. A damaged snapshot is not skipped in favour of an older one, which the log may not
     /// continue.
-    pub async fn load_newest(&self) -> Result<Option<(SnapshotMeta, Vec<Bytes>)>, SnapshotError> {
+    pub async fn load_newest(
+        &self,
+        consume: &mut (dyn FnMut(&[u8]) + Send),
+    ) -> Result<Option<SnapshotMeta>, SnapshotError> {
         // A newer snapshot must not replace the one that is being read.
         let mut saves = self.saving.lock().await;
         let newest = self.indexes().await.map_err(io_error(&self.dir, "snap-*"))?.pop();
         let Some(index) = newest else { return Ok(None) };
         let name = name(index);
         let file = self.dir.open_file(&name).await.map_err(io_error(&self.dir, &name))?;
-        let loaded = load(&file).await.map_err(|damage| damage.of_file(&self.dir, &name))?;
-        if loaded.0.index != index {
+        let loaded = load(&self.dir, &file, consume).await.map_err(|damage| damage.of_file(&self.dir, &name))?;
+        if loaded.index != index {
             return Err(Damage::Corrupt("its name does not match the snapshot's index").of_file(&self.dir, &name));
         }
         saves.newest = (index, file.len().await.map_err(io_error(&self.dir, &name))?);
@@ -251,6 +256,7 @@ fn io_error(dir: &Dir, name: &str) -> impl FnOnce(io::Error) -> SnapshotError {
 /// Damage found in a file.
 enum Damage {
     Corrupt(&'static str),
+    BadSector(String),
     Version(u32),
     Io(io::Error),
 }
@@ -260,6 +266,7 @@ impl Damage {
         let file = format!("{}/{name}", dir.path());
         match self {
             Damage::Corrupt(what) => SnapshotError::Corrupt { file, what: what.to_owned() },
+            Damage::BadSector(what) => SnapshotError::Corrupt { file, what },
             Damage::Version(found) => SnapshotError::Version { file, found },
             Damage::Io(source) => SnapshotError::Io { file, source },
         }
@@ -325,9 +332,9 @@ fn encode_foot(salt: u32, data_bytes: usize) -> Bytes {
 }
 
 /// Reads and verifies a whole file.
-async fn load(file: &File) -> Result<(SnapshotMeta, Vec<Bytes>), Damage> {
-    let head = decode_head(&read(file, 0, HEAD_BYTES).await?)?;
-    let meta = read(file, HEAD_BYTES as u64, head.meta_bytes).await?;
+async fn load(dir: &Dir, file: &File, consume: &mut (dyn FnMut(&[u8]) + Send)) -> Result<SnapshotMeta, Damage> {
+    let head = decode_head(&read(dir, file, 0, HEAD_BYTES).await?)?;
+    let meta = read(dir, file, HEAD_BYTES as u64, head.meta_bytes).await?;
     if crc32c::crc32c(&meta) != head.meta_crc {
         return Err(Damage::Corrupt("the checksum of its metadata does not match"));
     }
@@ -339,30 +346,34 @@ async fn load(file: &File) -> Result<(SnapshotMeta, Vec<Bytes>), Damage> {
     if file_bytes.checked_sub(expected).is_none_or(|rest| rest != head.data_bytes + block_heads) {
         return Err(Damage::Corrupt("its size does not match its header"));
     }
-    let mut data = Vec::new();
+    let mut number = 0;
     let mut left = head.data_bytes as usize;
     while left > 0 {
         let whole = left.min(BLOCKS_PER_IO * BLOCK_BYTES);
-        let mut blocks = Bytes::from(read(file, offset, whole + whole.div_ceil(BLOCK_BYTES) * 4).await?);
+        let blocks = read(dir, file, offset, whole + whole.div_ceil(BLOCK_BYTES) * 4).await?;
         offset += blocks.len() as u64;
-        while !blocks.is_empty() {
-            let block = blocks.split_to(blocks.len().min(BLOCK_BYTES + 4));
-            if u32_at(&block, 0) != block_crc(head.salt, data.len(), &block[4..]) {
+        for block in blocks.chunks(BLOCK_BYTES + 4) {
+            if u32_at(block, 0) != block_crc(head.salt, number, &block[4..]) {
                 return Err(Damage::Corrupt("the checksum of a block does not match"));
             }
-            data.push(block.slice(4..));
+            consume(&block[4..]);
+            number += 1;
         }
         left -= whole;
     }
-    if read(file, offset, FOOT_BYTES).await? != encode_foot(head.salt, head.data_bytes as usize) {
+    if read(dir, file, offset, FOOT_BYTES).await? != encode_foot(head.salt, head.data_bytes as usize) {
         return Err(Damage::Corrupt("its footer does not match its header"));
     }
-    Ok((meta, data))
+    Ok(meta)
 }
 
-async fn read(file: &File, offset: u64, len: usize) -> Result<Vec<u8>, Damage> {
-    let bytes = file.read_at(offset, len).await.map_err(Damage::Io)?;
-    if bytes.len() == len { Ok(bytes) } else { Err(Damage::Corrupt("it is truncated")) }
+async fn read(dir: &Dir, file: &File, offset: u64, len: usize) -> Result<Vec<u8>, Damage> {
+    match bad_sector::read(dir, file, offset, len).await {
+        Ok(bytes) if bytes.len() == len => Ok(bytes),
+        Ok(_) => Err(Damage::Corrupt("it is truncated")),
+        Err(ReadError::BadSector(what)) => Err(Damage::BadSector(what)),
+        Err(ReadError::Io(error)) => Err(Damage::Io(error)),
+    }
 }
 
 fn u32_at(bytes: &[u8], at: usize) -> u32 {

@@ -15,6 +15,7 @@
 
 mod snapshot;
 
+pub(crate) use snapshot::Restorer;
 pub use snapshot::{Chunks, RestoreError};
 
 use crate::command::{Action, Command, CommandError};

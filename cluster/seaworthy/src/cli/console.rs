@@ -23,9 +23,10 @@ pub fn note(line: &str) {
     let _ = process::write(Stream::Error, &format!("{line}\n"));
 }
 
-/// Prints an error, which is one sentence for the operator, and returns the exit code.
+/// Prints an error, which is one sentence for the operator, and returns the exit code. The error follows the log in its
+/// queue, so that a stalled stream cannot keep a failed process from exiting.
 pub fn fail(code: u8, error: &str) -> u8 {
-    note(&format!("seaworthy: {error}"));
+    rt::log::write(format!("seaworthy: {error}\n"));
     code
 }
 

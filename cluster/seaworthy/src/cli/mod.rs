@@ -41,10 +41,12 @@ pub fn run(arguments: Vec<OsString>, program: Program) -> BoxFuture<'static, u8>
         };
         let level =
             if matches!(cli.command, Command::Up(_) | Command::Admin(_) | Command::Why(_)) { "warn" } else { "info" };
-        match (program.start_logs)(cli.log_format, cli.log.as_deref().unwrap_or(level)) {
+        let code = match (program.start_logs)(cli.log_format, cli.log.as_deref().unwrap_or(level)) {
             Ok(()) => dispatch(cli.command, program).await,
             Err(error) => fail(USAGE, &error),
-        }
+        };
+        rt::log::flush().await;
+        code
     })
 }
 

@@ -203,7 +203,7 @@ impl Launch<'_> {
         // The store's clients are the API servers, each in the process of its member.
         store.listen_client = None;
         store.may_found = self.stage == Stage::Founding;
-        store.quota_bytes = self.options.quota_bytes.unwrap_or(store.quota_bytes);
+        store.set_quota(self.options.quota_bytes);
         store.peer_tls = self.peer_tls(&shared.authority, now)?;
         store.validate().map_err(|error| ServerProcessError::Config(error.to_string()))?;
         Ok(Backend::Embedded(Member::start(store).await.map_err(ServerError::from)?))

@@ -1,8 +1,9 @@
 //! The problems that `status`, the metrics and the log report.
 
 use crate::fixture::Cluster;
-use crate::host::until;
+use crate::host::{simulated, until};
 use serde_json::json;
+use simulator::{CallEffect, CallFault};
 
 const THREE: [&str; 3] = ["s1", "s2", "s3"];
 const WEBHOOKS: &str = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
@@ -40,6 +41,27 @@ fn status_the_metric_and_one_warning_name_a_dead_webhook_until_it_is_removed() {
 
     c.request("s1", "DELETE", "/api/v1/nodes/n1", "");
     c.logged("n1", "restart this agent");
+}
+
+#[test]
+fn a_server_whose_log_is_closed_or_stalled_serves_and_says_so() {
+    let mut c = Cluster::new("closed-log");
+    c.found(&["s1"], "");
+    let operation = simulator::operations().find(|it| it.name == "storage.write_log").unwrap();
+    let closed = CallEffect::Fail(operation.error("EPIPE").unwrap());
+    for (effect, prefix, cause) in [(closed, "a", "Broken pipe"), (CallEffect::Hang, "b", "nothing reads it")] {
+        let fault = CallFault { operation: operation.name.to_owned(), caller: "*".to_owned(), effect, once: false };
+        simulated(|host| host.set_call_fault(Some(fault)));
+        // A start logs several lines.
+        c.restart("s1");
+        c.create("s1", prefix, 3);
+        let problem = format!("cannot write to standard error: {cause}");
+        until("status names the cause", || status(&c).contains(&format!("- s1: {problem}")));
+        simulated(|host| host.set_call_fault(None));
+        c.logged("s1", &problem);
+        until("the alarm ends", || c.run("status --data-dir s1").code == 0);
+    }
+    assert!(metrics(&c).contains("\nseaworthy_log_lines_dropped_total 0\n"));
 }
 
 #[test]

@@ -41,10 +41,7 @@ struct ProcessLog;
 
 impl Write for ProcessLog {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if World::current_host().is_some() {
-            rt::process::write(Stream::Error, &String::from_utf8_lossy(bytes))?;
-        }
-        Ok(bytes.len())
+        if World::current_host().is_some() { rt::log::Writer.write(bytes) } else { Ok(bytes.len()) }
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -83,7 +80,12 @@ pub fn unix_seconds() -> i64 {
 
 /// Sets the clock of the simulated host.
 pub fn set_time(time: Timestamp) {
-    HOST.with_borrow(|host| host.as_ref().unwrap().set_time(time));
+    simulated(|host| host.set_time(time));
+}
+
+/// Changes the simulated host.
+pub fn simulated(change: impl FnOnce(&TestHost)) {
+    HOST.with_borrow(|host| change(host.as_ref().unwrap()));
 }
 
 pub fn timeout() -> Duration {

@@ -1,7 +1,7 @@
 //! A store over its quota, and a server on a full disk.
 
 use crate::fixture::Cluster;
-use crate::host::{now, until};
+use crate::host::{now, simulated, until};
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -20,6 +20,18 @@ fn write(cluster: &Cluster, bytes: usize) -> (u16, String) {
 
 fn get(cluster: &Cluster, path: &str) -> (u16, String) {
     cluster.request("s1", "GET", path, "")
+}
+
+#[test]
+fn the_server_with_the_least_memory_sets_the_quota_of_all() {
+    let mut cluster = Cluster::new("memory");
+    cluster.found(&["s1", "s2", "s3"], "");
+    simulated(|host| host.set_memory(512 << 20));
+    cluster.restart("s3");
+    cluster.logged("s3", "the store's quota is 96 MiB, because the machine allows 512 MiB of memory");
+    until("all have its quota", || cluster.run("status --data-dir s1").stdout.matches(" of 96.0 MiB").count() == 3);
+    cluster.server("s3", &["s1", "s2", "s3"], "--quota-bytes 1Gi");
+    cluster.logged("s3", "add memory, or lower --quota-bytes to 96Mi");
 }
 
 #[test]

@@ -4,6 +4,7 @@ use super::StartError;
 use crate::format::Format;
 use crate::roster::{MAX_MEMBERS, MemberAddress, NO_PEER, Roster};
 use crate::wal::WalConfig;
+use rt::process::MemoryLimit;
 use rt::tls::{ClientTls, ServerTls, Subject};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,6 +14,13 @@ const MAX_PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Smallest size of the log's segments; the store's own entries fit into it.
 const MIN_SEGMENT_BYTES: u32 = 16 * 1024;
+
+/// Memory of a server with an empty store.
+const BASE_MEMORY_BYTES: u64 = 128 << 20;
+/// Memory for each stored byte: the store, its log, the caches of the control plane, and the margin above the quota.
+const MEMORY_PER_BYTE: u64 = 4;
+/// Smallest default quota. The built-in objects and a few of the largest fit into it.
+const MIN_DEFAULT_QUOTA_BYTES: u64 = 16 << 20;
 
 /// Configuration of one member of the store.
 #[derive(Clone, Debug)]
@@ -42,7 +50,7 @@ pub struct MemberConfig {
     /// Size of the log's segments, in bytes: a multiple of 8. Every request must fit into one segment.
     pub segment_bytes: u32,
     /// Maximum total size of keys and values, including history, in bytes. Above it, only requests that free space are
-    /// accepted.
+    /// accepted. The lowest quota of all members applies.
     pub quota_bytes: u64,
     /// Time without events after which a watch that asked for bookmarks receives one.
     pub progress_interval: Duration,
@@ -91,6 +99,24 @@ impl MemberConfig {
             quota_bytes: Self::DEFAULT_QUOTA_BYTES,
             progress_interval: Duration::from_secs(1),
             format: Format::LATEST,
+        }
+    }
+
+    /// Sets the quota that was asked for, or else one that this process's memory can hold. Warns if it cannot hold the
+    /// first.
+    pub fn set_quota(&mut self, asked_bytes: Option<u64>) {
+        let limit = rt::process::memory_limit();
+        let safe_bytes = limit.map_or(u64::MAX, |limit| quota_for(limit.bytes));
+        self.quota_bytes = asked_bytes.unwrap_or(safe_bytes.min(Self::DEFAULT_QUOTA_BYTES));
+        let Some(MemoryLimit { bytes, source }) = limit else { return };
+        let [memory_mib, quota_mib, safe_mib] = [bytes, self.quota_bytes, safe_bytes].map(|bytes| bytes >> 20);
+        if self.quota_bytes > safe_bytes {
+            tracing::warn!(
+                "{source} allows {memory_mib} MiB of memory, which may run out before the quota of {quota_mib} MiB is \
+                 reached; add memory, or lower --quota-bytes to {safe_mib}Mi"
+            );
+        } else if asked_bytes.is_none() && safe_bytes < Self::DEFAULT_QUOTA_BYTES {
+            tracing::info!("the store's quota is {quota_mib} MiB, because {source} allows {memory_mib} MiB of memory");
         }
     }
 
@@ -178,6 +204,11 @@ impl MemberConfig {
         let text: String = self.members.iter().map(|(id, address)| format!("{id}={}\n", address.peer)).collect();
         rt::hash::fnv64(text)
     }
+}
+
+/// Returns the largest quota for a server with this much memory.
+fn quota_for(memory_bytes: u64) -> u64 {
+    (memory_bytes.saturating_sub(BASE_MEMORY_BYTES) / MEMORY_PER_BYTE).max(MIN_DEFAULT_QUOTA_BYTES)
 }
 
 /// Checks that `address` has the form `host:port`.

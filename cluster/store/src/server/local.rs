@@ -139,7 +139,7 @@ impl Local {
 
     /// Returns the limit of [`Tree::bytes`] above which writes are refused.
     pub fn quota_bytes(&self) -> u64 {
-        self.shared.config.quota_bytes
+        self.shared.quota_bytes()
     }
 
     /// Returns the health of the cluster as this member sees it. Needs no leader.

@@ -103,7 +103,8 @@ impl MemberLoop {
     }
 
     fn routing_state(&self, from_reserve: bool) -> RoutingState {
-        let over_quota = || !from_reserve && self.shared.state().tree().bytes() >= self.config.quota_bytes;
+        let quota_bytes = self.shared.quota_bytes();
+        let over_quota = || !from_reserve && self.shared.state().tree().bytes() >= quota_bytes;
         RoutingState {
             id: self.id,
             leader: self.raft.leader(),

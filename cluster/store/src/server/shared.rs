@@ -158,6 +158,11 @@ impl MemberState {
         self.lost_files.get().or(self.lost_keys.get())
     }
 
+    /// Returns the lowest quota of all members, since each of them stores what any accepts.
+    pub fn quota_bytes(&self) -> u64 {
+        self.health().members.values().map(|member| member.quota_bytes).fold(self.config.quota_bytes, u64::min)
+    }
+
     /// Returns this member's progress and space.
     pub fn own_health(&self) -> MemberHealth {
         let disk_full = self.disk() == DiskState::Full || self.is_low_on_space.load(Ordering::Relaxed);

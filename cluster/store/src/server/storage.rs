@@ -7,7 +7,7 @@ use crate::data_dir::{DataDir, Origin, Owner};
 use crate::format::Format;
 use crate::roster::{MemberAddress, Roster};
 use crate::snapshot_file::SnapshotDir;
-use crate::state::StateMachine;
+use crate::state::{Restorer, StateMachine};
 use crate::wal::{Recovered, Wal, WalConfig, WalError};
 use raft::{Entry, Index, NONE, NodeId, Raft, Restored, SnapshotMeta};
 use remedy::Remedy;
@@ -105,16 +105,24 @@ pub async fn open(data: &DataDir, owner: Owner, config: &MemberConfig) -> Result
     })
 }
 
-/// Loads the newest snapshot, or returns the empty state.
+/// Loads the newest snapshot, or returns the empty state. Decodes it while it is read, so that a start needs no more
+/// memory than the state does.
 pub async fn load_snapshot(
     data: &DataDir,
     reads: Format,
 ) -> Result<(SnapshotDir, SnapshotMeta, StateMachine), StartError> {
     let snapshots = SnapshotDir::open(data.dir().clone()).await?;
-    let Some((meta, pieces)) = snapshots.load_newest().await? else {
+    let mut restorer = Restorer::default();
+    let mut pushed = Ok(());
+    let mut push = |chunk: &[u8]| {
+        if pushed.is_ok() {
+            pushed = restorer.push(chunk);
+        }
+    };
+    let Some(meta) = snapshots.load_newest(&mut push).await? else {
         return Ok((snapshots, SnapshotMeta::default(), StateMachine::new()));
     };
-    let decoded = rt::task::unblock("decode a snapshot", move || StateMachine::decode(pieces)).await;
+    let decoded = rt::task::unblock("decode a snapshot", move || pushed.and_then(|()| restorer.finish())).await;
     match decoded.and_then(|state| state.within(reads)) {
         Ok(state) => Ok((snapshots, meta, state)),
         Err(error) => Err(StartError::Restore { dir: data.dir().path().to_owned(), error }),

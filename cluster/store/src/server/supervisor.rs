@@ -145,7 +145,7 @@ impl Supervisor {
             Err(StartError::Refused(refusal)) => Err(refusal.into()),
             Err(
                 error @ (StartError::DataDir(DataDirError::Io { .. })
-                | StartError::Log(WalError::Io(_) | WalError::NoSpace)
+                | StartError::Log(WalError::Io(_) | WalError::Unreadable { .. } | WalError::NoSpace)
                 | StartError::Snapshot(SnapshotError::Io { .. })),
             ) => Err(StopReason::Disk(error.to_string())),
             Err(error) => Err(StopReason::Start(error.to_string())),

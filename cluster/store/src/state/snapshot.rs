@@ -171,7 +171,7 @@ pub enum RestoreError {
 
 /// Decodes a state from a snapshot's bytes, in chunks of any size.
 #[derive(Default)]
-struct Restorer {
+pub(crate) struct Restorer {
     input: Vec<u8>,
     format: Option<Format>,
     state: Option<Pinned>,
@@ -183,7 +183,7 @@ impl Restorer {
     ///
     /// # Errors
     /// See [`RestoreError`]; the restorer cannot continue.
-    fn push(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
+    pub(crate) fn push(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
         self.input.extend_from_slice(bytes);
         let mut at = 0;
         if self.format.is_none() {
@@ -214,7 +214,7 @@ impl Restorer {
     ///
     /// # Errors
     /// [`RestoreError::Damaged`] if the snapshot is incomplete, or the state's hash differs from the original's.
-    fn finish(mut self) -> Result<StateMachine, RestoreError> {
+    pub(crate) fn finish(mut self) -> Result<StateMachine, RestoreError> {
         let (Some(format), Some(mut state), Some(hash)) = (self.format, self.state.take(), self.ended) else {
             return Err(damaged("it is truncated"));
         };

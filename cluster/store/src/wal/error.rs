@@ -67,6 +67,13 @@ pub enum WalError {
         /// Largest size that fits, in bytes.
         limit: usize,
     },
+    /// The disk refuses to read a segment, perhaps only for now. Nothing was changed.
+    #[error("cannot read {segment}: {source}")]
+    Unreadable {
+        /// Path of the segment's file.
+        segment: String,
+        source: io::Error,
+    },
     /// Writing or syncing failed, now or earlier. The content of the disk is unknown, so the log stays closed: stop the
     /// process. A later success would prove nothing.
     #[error("the log can no longer be written: {0}")]
@@ -82,7 +89,7 @@ impl From<WalError> for io::Error {
             WalError::SnapshotMissing { .. } | WalError::LogMissing { .. } => io::ErrorKind::NotFound,
             WalError::NoSpace => io::ErrorKind::StorageFull,
             WalError::TooLarge { .. } => io::ErrorKind::InvalidInput,
-            WalError::Io(source) => source.kind(),
+            WalError::Unreadable { source, .. } | WalError::Io(source) => source.kind(),
         };
         io::Error::new(kind, error)
     }

@@ -4,6 +4,7 @@ use super::record::{HEAD_BYTES, Head, Position};
 use super::replay::{Linked, Replay, Replayed};
 use super::segment::{self, Segment, prepare};
 use super::{Identity, WalConfig, WalError};
+use crate::bad_sector::{self, ReadError};
 use raft::SnapshotMeta;
 use rt::disk::Dir;
 use std::io;
@@ -23,7 +24,7 @@ pub async fn read_all(dir: &Dir, identity: Identity, snapshot: &SnapshotMeta) ->
     let mut replay = Replay::new(dir.path(), identity);
     for name in dir.list().await.map_err(WalError::Io)? {
         if let Some(sequence) = segment::sequence(&name) {
-            replay.segment(sequence, &read(dir, &name).await.map_err(WalError::Io)?)?;
+            replay.segment(sequence, &read(dir, &name).await?)?;
         }
     }
     let replayed = replay.finish()?;
@@ -35,10 +36,15 @@ pub async fn read_all(dir: &Dir, identity: Identity, snapshot: &SnapshotMeta) ->
     Ok(replayed)
 }
 
-async fn read(dir: &Dir, name: &str) -> io::Result<Vec<u8>> {
-    let file = dir.open_file(name).await?;
-    let len = file.len().await?;
-    file.read_at(0, usize::try_from(len).map_err(io::Error::other)?).await
+async fn read(dir: &Dir, name: &str) -> Result<Vec<u8>, WalError> {
+    let segment = format!("{}/{name}", dir.path());
+    let unreadable = |source| WalError::Unreadable { segment: segment.clone(), source };
+    let file = dir.open_file(name).await.map_err(unreadable)?;
+    let len = file.len().await.and_then(|len| usize::try_from(len).map_err(io::Error::other)).map_err(unreadable)?;
+    bad_sector::read(dir, &file, 0, len).await.map_err(|error| match error {
+        ReadError::BadSector(what) => WalError::Corrupt { segment: segment.clone(), offset: 0, what },
+        ReadError::Io(source) => unreadable(source),
+    })
 }
 
 /// Prepares the files for writing. The log continues in `tail`, whose predecessor is `before`, or in a new segment if

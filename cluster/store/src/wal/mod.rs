@@ -42,6 +42,7 @@ use rt::task::{AbortOnDrop, JoinError};
 use rt::time::sleep;
 use segment::{Segment, prepare};
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::io;
@@ -128,8 +129,8 @@ pub struct Wal {
     snapshot: Option<SnapshotMeta>,
     /// Index of the last entry; without entries after the snapshot, the snapshot's index.
     last_index: Index,
-    /// Kind of the error that closed the log. After it, the content of the disk is unknown.
-    closed: Option<io::ErrorKind>,
+    /// The kind and text of the error that closed the log. After it, the content of the disk is unknown.
+    closed: Option<(io::ErrorKind, Cow<'static, str>)>,
 }
 
 /// A segment that is no longer written to.
@@ -184,7 +185,7 @@ impl Wal {
     /// # Errors
     /// [`WalError::Corrupt`], [`WalError::Version`], [`WalError::Foreign`], [`WalError::SnapshotMissing`] and
     /// [`WalError::LogMissing`]: nothing was changed; an operator has to decide. [`WalError::NoSpace`]: there is no
-    /// space for a new log, or for appending to a full one. [`WalError::Io`]: try again.
+    /// space for a new log, or for appending to a full one. [`WalError::Unreadable`] and [`WalError::Io`]: try again.
     pub async fn open(dir: Dir, config: WalConfig, snapshot: &SnapshotMeta) -> Result<(Wal, Recovered), WalError> {
         assert!(
             config.segment_bytes >= MIN_SEGMENT_BYTES && config.segment_bytes.is_multiple_of(8),
@@ -350,6 +351,8 @@ impl Wal {
             } else {
                 self.complete(dir.remove(&name)).await?;
             }
+            // Otherwise a power loss could bring this segment back, but not the next, and leave a gap.
+            self.complete(dir.sync()).await?;
         }
         if matches!(self.next, Next::Starved) {
             self.prepare_next();
@@ -361,7 +364,7 @@ impl Wal {
     /// one; callers should refuse requests where they can.
     pub fn is_starved(&mut self) -> bool {
         self.poll_next_segment();
-        self.lacks_space || matches!(self.next, Next::Starved)
+        self.closed.is_none() && (self.lacks_space || matches!(self.next, Next::Starved))
     }
 
     /// Returns whether the next segment is ready.
@@ -465,12 +468,16 @@ impl Wal {
             Ok(Ok(segment)) => Next::Ready(segment),
             Ok(Err(WalError::NoSpace)) => Next::Starved,
             Ok(Err(error)) => {
-                self.closed.get_or_insert(io::Error::from(error).kind());
+                let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
+                self.closed.get_or_insert((
+                    io::Error::from(error).kind(),
+                    format!("cannot prepare a segment: {cause}").into(),
+                ));
                 Next::Starved
             }
             // The process is shutting down.
             Err(_) => {
-                self.closed.get_or_insert(io::ErrorKind::Interrupted);
+                self.closed.get_or_insert_with(interrupted);
                 Next::Starved
             }
         };
@@ -498,18 +505,23 @@ impl Wal {
     /// Runs a disk operation. If it fails, or the caller is dropped before it completes, the log is closed, because the
     /// content of the disk is then unknown.
     async fn complete(&mut self, operation: impl Future<Output = io::Result<()>>) -> Result<(), WalError> {
-        self.closed = Some(io::ErrorKind::Interrupted);
+        self.closed = Some(interrupted());
         let result = operation.await;
-        self.closed = result.as_ref().err().map(io::Error::kind);
+        self.closed = result.as_ref().err().map(|error| (error.kind(), error.to_string().into()));
         result.map_err(WalError::Io)
     }
 
     fn check_open(&self) -> Result<(), WalError> {
-        match self.closed {
+        match &self.closed {
             None => Ok(()),
-            Some(kind) => Err(WalError::Io(io::Error::new(kind, "an earlier disk operation failed"))),
+            Some((kind, cause)) => Err(WalError::Io(io::Error::new(*kind, cause.to_string()))),
         }
     }
+}
+
+/// Returns the cause for a disk operation whose caller was dropped. It allocates nothing, because each sync needs it.
+fn interrupted() -> (io::ErrorKind, Cow<'static, str>) {
+    (io::ErrorKind::Interrupted, "a disk operation was interrupted".into())
 }
 
 /// Writes to a file whose space is already allocated. Some file systems still need more space, because of copy-on-write

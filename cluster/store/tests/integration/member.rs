@@ -389,6 +389,21 @@ fn leader_with_a_stalled_disk_transfers_leadership() {
 }
 
 #[test]
+fn a_member_refuses_growth_beyond_the_quota_of_another() {
+    with_cluster(
+        1,
+        |config| config.quota_bytes = if config.id == 3 { 4_096 } else { 1 << 20 },
+        |cluster| async move {
+            sleep(s(10)).await;
+            let client = cluster.client_of(&[1]);
+            put(&client, "a", &"x".repeat(5_000)).await;
+            let refused = client.put(PutRequest { key: text("b"), ..PutRequest::default() }).await;
+            assert_eq!(refused.unwrap_err(), ClientError::Refused(RefusedKind::NoSpace));
+        },
+    );
+}
+
+#[test]
 fn the_quota_refuses_growth_and_lets_space_be_freed() {
     with_cluster(
         1,

@@ -5,7 +5,7 @@ use crate::common::{Cluster, address, get, ms, put, s, with_cluster};
 use raft::SnapshotMeta;
 use rt::disk::Dir;
 use rt::time::sleep;
-use simulator::DiskFaults;
+use simulator::{CallEffect, CallFault, DiskFaults};
 use std::collections::BTreeMap;
 use store::command::{Action, Command};
 use store::server::{MemberConfig, MembershipError, Refusal, StopReason};
@@ -303,6 +303,28 @@ fn damaged_files_are_set_aside_only_while_the_others_form_a_majority() {
             cluster.restart(3);
             cluster.voters(&[1, 3, 4]).await;
             assert!(cluster.files(2).await[&format!("damaged-{file}")] == files[file]);
+        });
+    }
+}
+
+#[test]
+fn a_member_with_a_bad_sector_replaces_its_files() {
+    for file in [FIRST_SEGMENT, "snap-0000000000000001.db"] {
+        with_cluster(9, small, move |cluster| async move {
+            sleep(s(10)).await;
+            put(&cluster.client(), "a", "1").await;
+            let read = simulator::operations().find(|it| it.name == "file.read_at").unwrap();
+            let effect = CallEffect::Fail(read.error("EIO").unwrap());
+            let fault = CallFault { operation: read.name.to_owned(), caller: format!("*/{file}"), effect, once: false };
+            cluster.kill(3);
+            cluster.world.set_call_fault(cluster.hosts[&2], 1, Some(fault));
+            cluster.restart(2);
+            cluster.waits_because(2, "the cluster has no leader").await;
+            // The new file of this name has other sectors.
+            cluster.world.set_call_fault(cluster.hosts[&2], 1, None);
+            cluster.restart(3);
+            cluster.voters(&[1, 3, 4]).await;
+            assert_eq!(get(&cluster.client_of(&[2]), "a").await.as_deref(), Some("1"));
         });
     }
 }

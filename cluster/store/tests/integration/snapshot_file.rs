@@ -26,16 +26,22 @@ fn chunks(len: usize) -> Vec<Bytes> {
     (0..).map_while(|i| (!rest.is_empty()).then(|| rest.split_to((i * 10_007 % 70_000).min(rest.len())))).collect()
 }
 
+async fn load(snapshots: &SnapshotDir) -> Result<Option<(SnapshotMeta, Vec<Bytes>)>, SnapshotError> {
+    let mut chunks = Vec::new();
+    let meta = snapshots.load_newest(&mut |chunk| chunks.push(Bytes::copy_from_slice(chunk))).await?;
+    Ok(meta.map(|meta| (meta, chunks)))
+}
+
 #[test]
 fn snapshot_of_any_size_round_trips() {
     with_dir(|dir| async move {
         let snapshots = SnapshotDir::open(dir).await.unwrap();
-        assert_eq!(snapshots.load_newest().await.unwrap(), None);
+        assert_eq!(load(&snapshots).await.unwrap(), None);
         let block = 64 << 10;
         for (i, len) in [0, 1, block - 1, block, block + 1, 16 * block, 40 * block + 5].into_iter().enumerate() {
             let meta = meta(i as u64 + 1);
             snapshots.save(&meta, len, chunks(len)).await.unwrap();
-            let (loaded, chunks) = snapshots.load_newest().await.unwrap().unwrap();
+            let (loaded, chunks) = load(&snapshots).await.unwrap().unwrap();
             assert_eq!((loaded, chunks.concat()), (meta, data(len).to_vec()));
         }
     });
@@ -52,7 +58,7 @@ fn only_the_newest_snapshot_is_kept() {
         dir.create("snap-next-1.tmp").await.unwrap();
         let snapshots = SnapshotDir::open(dir.clone()).await.unwrap();
         assert_eq!(dir.list().await.unwrap(), ["snap-0000000000000005.db"]);
-        assert_eq!(snapshots.load_newest().await.unwrap().unwrap().0.index, 5);
+        assert_eq!(load(&snapshots).await.unwrap().unwrap().0.index, 5);
     });
 }
 
@@ -66,7 +72,7 @@ fn every_bit_flip_and_truncation_is_detected() {
         for (at, byte) in good.iter().enumerate() {
             for bit in [0, 7] {
                 file.write_at(at as u64, vec![byte ^ 1 << bit]).await.unwrap();
-                let error = snapshots.load_newest().await.unwrap_err();
+                let error = load(&snapshots).await.unwrap_err();
                 let is_version = (8..12).contains(&at);
                 assert_eq!(matches!(error, SnapshotError::Version { .. }), is_version, "{at}: {error}");
                 assert_eq!(matches!(error, SnapshotError::Corrupt { .. }), !is_version, "{at}: {error}");
@@ -75,11 +81,11 @@ fn every_bit_flip_and_truncation_is_detected() {
         }
         for len in (0..good.len() as u64).rev() {
             file.set_len(len).await.unwrap();
-            assert!(snapshots.load_newest().await.is_err(), "cut to {len}");
+            assert!(load(&snapshots).await.is_err(), "cut to {len}");
         }
         file.write_at(0, good).await.unwrap();
         dir.rename("snap-0000000000000001.db", "snap-0000000000000002.db").await.unwrap();
-        let error = snapshots.load_newest().await.unwrap_err().to_string();
+        let error = load(&snapshots).await.unwrap_err().to_string();
         assert!(error.contains("snap-0000000000000002.db: its name does not match the snapshot's index"), "{error}");
     });
 }

@@ -21,7 +21,7 @@ pub fn member_config(args: StoreArgs) -> Result<MemberConfig, String> {
     config.listen_peer = args.listen_peer.or(config.listen_peer);
     config.listen_client = args.listen_client.or(config.listen_client);
     config.snapshot_entries = args.snapshot_entries;
-    config.quota_bytes = args.quota_bytes;
+    config.set_quota(args.quota_bytes);
     config.format = args.store_format;
     config.validate().map_err(|error| error.to_string())?;
     Ok(config)
@@ -85,7 +85,7 @@ mod tests {
             listen_peer: None,
             listen_client: None,
             snapshot_entries: 1,
-            quota_bytes: 1,
+            quota_bytes: Some(1),
             compact_after: 0,
             store_format: store::Format::FIRST,
         };

@@ -537,8 +537,9 @@ pub struct StoreArgs {
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     pub snapshot_entries: u64,
     /// Maximum size of all keys and values in bytes. Above it, the store only accepts requests that free space.
-    #[arg(long, value_name = "BYTES", default_value_t = 8 << 30)]
-    pub quota_bytes: u64,
+    /// [default: about a quarter of the memory, at most 8 GiB]
+    #[arg(long, value_name = "BYTES")]
+    pub quota_bytes: Option<u64>,
     /// Compact history that is older than this; 0 keeps it until `kv compact` is run.
     #[arg(long, value_name = "SECONDS", default_value_t = 0)]
     pub compact_after: u64,

@@ -15,7 +15,7 @@ use roles::Disabled;
 #[derive(Debug, Default, Args)]
 pub struct OptionArgs {
     /// Maximum size of all keys and values in bytes. Above it, the store only accepts requests that free space.
-    /// [default: 8Gi]
+    /// [default: about a quarter of the memory, at most 8Gi]
     #[arg(long, value_name = "BYTES")]
     pub quota_bytes: Option<String>,
     /// Approximate maximum number of concurrent requests to the API server, divided among priority levels as in

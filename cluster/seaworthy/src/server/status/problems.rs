@@ -185,7 +185,9 @@ fn operational_problems(server: &ServerStatus) -> Vec<String> {
     if percent >= QUOTA_PERCENT && server.etcd.is_some() {
         problems.push(format!("etcd uses {percent}% of its quota; compact and defragment it, or raise the quota"));
     } else if percent >= QUOTA_PERCENT {
-        problems.push(format!("the store uses {percent}% of its quota; delete objects, or raise --quota-bytes"));
+        problems.push(format!(
+            "the store uses {percent}% of its quota; delete objects, or raise the memory and --quota-bytes"
+        ));
     }
     let rotations = server.report.rotations.iter();
     problems.extend(
@@ -311,7 +313,7 @@ mod tests {
             change,
             expect![[r#"
             s1: alarm: its data differs from that of member 2; save a snapshot of each, then replace the wrong one
-            s1, s2: the store uses 80% of its quota; delete objects, or raise --quota-bytes
+            s1, s2: the store uses 80% of its quota; delete objects, or raise the memory and --quota-bytes
             s2: 5001 entries behind; check its disk and network
             s3: another server than member 3 answers at s3:6443; check the address, then start it, replace it, or remove it with `seaworthy member remove`"#]],
         );
