@@ -82,13 +82,16 @@ pub(crate) fn decide(observed: &Observed, now: Duration, wall: Timestamp, config
         let Some(host) = host_of(holder).filter(|host| observed.gone_hosts.contains(*host)) else {
             return Action::Wait(until - now);
         };
-        // An earlier process of this host is certainly gone.
-        if Some(host) != host_of(&config.identity) {
-            let earlier = early_takeovers(lease);
-            let due = until.min(observed.since + TAKEOVER_BACKOFF * earlier);
-            if due > now {
-                return Action::Wait(due - now);
-            }
+        // An earlier process of this host is certainly gone. If it never renewed the Lease, the server may be in a
+        // crash loop, and must not keep the Lease from the others.
+        let is_own = Some(host) == host_of(&config.identity);
+        let was_renewed = spec.acquire_time.is_none() || spec.renew_time != spec.acquire_time;
+        let earlier = if is_own { u32::from(!was_renewed) } else { early_takeovers(lease) };
+        let due = until.min(observed.since + TAKEOVER_BACKOFF * earlier);
+        if due > now {
+            return Action::Wait(due - now);
+        }
+        if !is_own {
             metadata.annotations.get_or_insert_default().insert(EARLY_TAKEOVERS.to_owned(), (earlier + 1).to_string());
         }
         mark::sometimes!("lease taken from a holder that is gone");
@@ -245,6 +248,17 @@ mod tests {
             matches!(decide(&observed, s(0), Timestamp::UNIX_EPOCH, &config("me"), 0), Action::Take(_))
         };
         assert_eq!(["s_1_0a", "s_10_0a", "s_0a"].map(takes), [true, false, false]);
+    }
+
+    #[test]
+    fn a_restarted_server_waits_if_its_last_process_never_renewed_the_lease() {
+        let decision = |lease| {
+            let observed = Observed { lease: Some(lease), since: s(0), gone_hosts: ["s1".to_owned()].into() };
+            decide(&observed, s(1), Timestamp::UNIX_EPOCH, &config("s1_0b"), 0)
+        };
+        let taken = lease("s1_0a", "7", 4);
+        assert!(matches!(decision(renewed(&taken, &config("s1_0a"), Timestamp::MAX)), Action::Take(_)));
+        assert_eq!(decision(taken), Action::Wait(s(3)));
     }
 
     #[test]

@@ -20,6 +20,7 @@ use crate::cache::Caches;
 use crate::changes::Change;
 use crate::client::Client;
 use crate::codec::{self, Codec};
+use crate::cut_off::Refusals;
 use crate::error::Error;
 use crate::held::Erased;
 use crate::journal::Journal;
@@ -447,6 +448,19 @@ impl Subscription {
         }
     }
 
+    /// Like [`Self::next`], and also returns a snapshot that has no later changes. With a newer one, a caller could use
+    /// an object that is deleted before the next call, and so never appears in a change.
+    pub async fn next_with_caches(&mut self) -> (Vec<Change>, Caches) {
+        loop {
+            let (changes, caches) = self.drain();
+            if !changes.is_empty() {
+                return (changes, caches);
+            }
+            drop(caches);
+            self.notify.notified().await;
+        }
+    }
+
     /// Returns the changes since the last call, if any, and a snapshot that has no later ones.
     pub(crate) fn drain(&mut self) -> (Vec<Change>, Caches) {
         let mut known = self.following.shared.known();
@@ -473,6 +487,7 @@ struct Informer {
     codec: Arc<Codec>,
     field_selector: String,
     journal: Option<Journal>,
+    refusals: Refusals,
     random: Random,
     backoff: Backoff,
     /// Time of the last list, or of the last data from a watch.
@@ -512,7 +527,7 @@ impl Informer {
         let backoff = Backoff::new(BASE_RETRY_DELAY, MAX_RETRY_DELAY);
         let journal = client.journals.as_ref().map(|journals| {
             let attempts = client.failures().attempts(format!("save {}'s cache of", client.user_agent()));
-            Journal::new(journals.path(&codec.resource.plural), codec.clone(), attempts)
+            Journal::new(journals.path(&codec.resource.plural), codec.clone(), attempts, client.watchdog().cloned())
         });
         Self {
             client,
@@ -521,6 +536,7 @@ impl Informer {
             codec,
             field_selector,
             journal,
+            refusals: Refusals::default(),
             random,
             backoff,
             last_received: Instant::now(),
@@ -569,7 +585,10 @@ impl Informer {
     }
 
     async fn list_once(&mut self) -> Result<(), Error> {
-        let list = self.list().await?;
+        let began = Instant::now();
+        let list = self.list().await;
+        self.refusals.record(&self.client, &self.codec.resource.plural, began, list.as_ref().err());
+        let list = list?;
         let is_accepted = self.shared.known().accepts(&self.codec.resource, &list, self.is_ahead);
         if let Some(journal) = self.journal.as_mut().filter(|_| is_accepted) {
             journal.replace(&list.items, list.resource_version).await;
@@ -652,7 +671,10 @@ impl Informer {
             ..WatchOptions::default()
         };
         let digest_at = self.needs_digest.then(|| self.shared.known().revision(&self.codec.resource));
-        let mut stream = match self.client.watch_held(&self.codec, "", &options, digest_at).await {
+        let asked_at = Instant::now();
+        let stream = self.client.watch_held(&self.codec, "", &options, digest_at).await;
+        self.refusals.record(&self.client, &self.codec.resource.plural, asked_at, stream.as_ref().err());
+        let mut stream = match stream {
             Ok(stream) => stream,
             Err(error) if error.is_too_large() => {
                 self.is_ahead = true;

@@ -19,6 +19,7 @@ pub mod clock;
 mod codec;
 pub mod controller;
 pub mod cost;
+mod cut_off;
 pub mod driver;
 mod election;
 mod endpoints;

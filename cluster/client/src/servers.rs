@@ -99,8 +99,8 @@ impl Servers {
     }
 
     fn create(given: Vec<String>, is_pinned: bool, failures: Failures) -> Self {
-        let (state, changed, turn) = <_>::default();
-        Self(Arc::new(Shared { given, is_pinned, failures, state, changed, turn }))
+        let turn = tokio::sync::Mutex::default();
+        Self(Arc::new(Shared { given, is_pinned, failures, state: Mutex::default(), changed: Notify::new(), turn }))
     }
 
     /// Returns the lock for which informers queue while the servers shed load.
@@ -124,6 +124,10 @@ impl Servers {
     /// Call it before the first request.
     pub fn serve_node(&self, name: &str, tls: &ClientTls) {
         lock(&self.0.state).node = Some(Node { name: name.to_owned(), tls: tls.clone() });
+    }
+
+    pub(crate) fn is_of_node(&self) -> bool {
+        lock(&self.0.state).node.is_some()
     }
 
     /// Returns the addresses in the order in which a node prefers them, or `None` in other processes.

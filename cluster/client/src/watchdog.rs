@@ -24,6 +24,7 @@ pub struct Watchdog {
     loops: Arc<Mutex<Vec<Weak<Mutex<Watched>>>>>,
     /// Listed objects for which no check was skipped yet.
     listed: Arc<AtomicUsize>,
+    checks: Arc<AtomicUsize>,
 }
 
 /// A loop or a piece of work, which is watched until the last clone is dropped. The default is not watched.
@@ -64,12 +65,18 @@ impl Watchdog {
         self.listed.fetch_add(objects, Relaxed);
     }
 
+    /// Returns the number of checks so far.
+    pub(crate) fn checks(&self) -> usize {
+        self.checks.load(Relaxed)
+    }
+
     /// Returns the loop that has missed the most checks in a row, and begins the next check.
     pub fn check(&self) -> Option<Stall> {
         if self.listed.load(Relaxed) >= OBJECTS_PER_CHECK {
             self.listed.fetch_sub(OBJECTS_PER_CHECK, Relaxed);
             return None;
         }
+        self.checks.fetch_add(1, Relaxed);
         let mut worst: Option<Stall> = None;
         let mut wakers = Vec::new();
         lock(&self.loops).retain(|watched| {

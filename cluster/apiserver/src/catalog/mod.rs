@@ -34,6 +34,8 @@ const SERVICES: &[u8] = b"/registry/apiregistration.k8s.io/";
 pub struct Catalog {
     /// The built-in kinds, and the custom ones that are established.
     pub kinds: Arc<Kinds>,
+    /// The revision of the tree in which `kinds` last changed.
+    pub kinds_revision: i64,
     /// CustomResourceDefinitions by name.
     pub definitions: BTreeMap<String, Defined>,
     pub admission: Arc<Configuration>,
@@ -110,7 +112,13 @@ impl Changed {
 impl Default for Catalog {
     fn default() -> Self {
         let kinds = Arc::new(Kinds::built_in().clone());
-        Self { kinds, definitions: BTreeMap::new(), admission: Arc::default(), services: BTreeMap::new() }
+        Self {
+            kinds,
+            kinds_revision: 0,
+            definitions: BTreeMap::new(),
+            admission: Arc::default(),
+            services: BTreeMap::new(),
+        }
     }
 }
 
@@ -136,6 +144,7 @@ impl Catalog {
             let (before, after) = (self.definitions.values(), new.definitions.values());
             if before.len() != after.len() || before.zip(after).any(|(a, b)| !Arc::ptr_eq(&a.kind, &b.kind)) {
                 new.kinds = Arc::new(Kinds::with_custom(new.definitions.values().map(|it| it.kind.resources.clone())));
+                new.kinds_revision = tree.revision();
             }
         }
         if changed.admission {

@@ -161,9 +161,11 @@ impl Hub {
     /// Sorts the new changes of `tree` into the feeds, and ends the watches of kinds whose definition has changed.
     pub fn advance(&self, tree: &Tree, facts: &FactsCache) {
         let mut feeds = self.feeds();
-        let kinds = Arc::clone(&self.catalogs.at(tree).kinds);
+        let catalog = self.catalogs.at(tree);
+        let kinds = Arc::clone(&catalog.kinds);
         self.sort(&feeds, &kinds, tree, facts);
-        if !Arc::ptr_eq(&feeds.kinds, &kinds) {
+        // A request may have built the catalog from a newer tree, which has the last events of a deleted kind.
+        if !Arc::ptr_eq(&feeds.kinds, &kinds) && catalog.kinds_revision <= tree.revision() {
             feeds.serve(kinds, self.sorted());
         }
     }

@@ -62,7 +62,7 @@ pub async fn compact_for_room(store: &dyn Store, jobs: &Jobs) {
         let revision = store.latest().revision();
         jobs.pause("check the quota", QUOTA_CHECK_INTERVAL).await;
         let (bytes, quota) = (store.latest().bytes(), store.quota_bytes());
-        let remedy = "delete objects (`seaworthy status` names the largest), or restart with a larger --quota-bytes";
+        let remedy = "delete objects (`seaworthy status` names the largest), or raise the memory and --quota-bytes";
         if bytes >= quota && is_due(&mut warned_full) {
             tracing::error!(bytes, quota, "the store has reached its quota and refuses new data; {remedy}");
         } else if bytes < quota && is_nearly_full(bytes, quota) && is_due(&mut warned_near) {

@@ -23,7 +23,7 @@ pub fn status(error: ClientError) -> Status {
             RefusedKind::FutureRevision => Status::timeout("Timeout: Too large resource version"),
             RefusedKind::NoSpace => Status::internal(
                 "the store is out of space: it has reached its quota. Delete objects, which always works and frees \
-                 room within seconds, or restart the servers with a larger --quota-bytes",
+                 room within seconds, or raise the servers' memory and --quota-bytes",
             ),
             RefusedKind::LeaseNotFound | RefusedKind::LeaseExists | RefusedKind::InvalidArgument(_) => {
                 Status::internal(kind)

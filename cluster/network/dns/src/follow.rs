@@ -40,8 +40,7 @@ pub(crate) async fn cluster(server: Arc<Server>, client: Client) -> Infallible {
             };
             server.view.change(|status| (status.synced, status.services) = (true, services));
         }
-        let changes = subscription.next().await;
-        let caches = following.caches();
+        let (changes, caches) = subscription.next_with_caches().await;
         let touched = slices.follow(&changes);
         // The first update must not delay the zone's completion.
         let period = if is_complete { slices.batch_period(&touched) } else { Duration::ZERO };

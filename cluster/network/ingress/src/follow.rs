@@ -114,14 +114,13 @@ impl Follower {
         if self.table.avoid(&self.following.caches(), self.avoided.get()) {
             self.proxy.set_routes(self.table.routes());
         }
-        let changes = tokio::select! {
+        let (changes, caches) = tokio::select! {
             biased;
-            changes = self.subscription.next() => changes,
+            next = self.subscription.next_with_caches() => next,
             () = avoided_changed => return,
         };
         let mut touched = Touched::default();
         changes.iter().for_each(|change| touched.add(change));
-        let caches = self.following.caches();
         self.disabled.send_replace(api::ingress::is_disabled(|namespace, name| caches.get::<Service>(namespace, name)));
         if self.table.update(&caches, &touched) {
             self.tls.renew(&self.settings());

@@ -69,10 +69,13 @@ impl Provider {
     pub async fn user(&self, token: &str, now: Timestamp) -> Result<User, String> {
         let mut keys = self.keys.subscribe();
         let mut verified = self.verify(&mut keys, token);
-        if verified == Err(Unverified::UnknownKey) && self.request_refresh() {
-            mark::sometimes!("token with an unknown key of its provider");
-            // A failed fetch leaves the keys unchanged.
-            let _ = timeout(REQUEST_TIMEOUT * 2, keys.changed()).await;
+        if verified == Err(Unverified::UnknownKey) {
+            if self.request_refresh() {
+                mark::sometimes!("token with an unknown key of its provider");
+                // A failed fetch leaves the keys unchanged.
+                let _ = timeout(REQUEST_TIMEOUT * 2, keys.changed()).await;
+            }
+            // Even without a pending refresh, one may have ended since the first attempt.
             verified = self.verify(&mut keys, token);
         }
         match verified {
@@ -104,23 +107,24 @@ impl Provider {
         asked.is_pending
     }
 
+    /// Publishes the keys, if any were fetched. Holds the lock, so that no request sees the refresh ended without them.
+    fn end_refresh(&self, fetched: Option<KeySet>) {
+        let mut asked = lock(&self.asked);
+        self.keys.send_modify(|keys| *keys = fetched.map(Arc::new).or(keys.take()));
+        asked.is_pending = false;
+    }
+
     /// Fetches the keys now, and again whenever one is unknown. Never returns.
     pub async fn run(&self) {
         loop {
             let issuer = &*self.config.issuer_url;
             let fetched = self.fetch().await;
             let is_known = fetched.is_ok() || self.keys.borrow().is_some();
-            lock(&self.asked).is_pending = false;
-            match fetched {
-                Ok(keys) => {
-                    tracing::info!(issuer, "fetched the keys of the OIDC provider");
-                    self.keys.send_replace(Some(Arc::new(keys)));
-                }
-                Err(error) => {
-                    tracing::warn!(issuer, error, "cannot fetch the keys of the OIDC provider");
-                    self.keys.send_modify(|_| {});
-                }
+            match &fetched {
+                Ok(_) => tracing::info!(issuer, "fetched the keys of the OIDC provider"),
+                Err(error) => tracing::warn!(issuer, error, "cannot fetch the keys of the OIDC provider"),
             }
+            self.end_refresh(fetched.ok());
             if is_known {
                 self.wanted.notified().await;
             } else {
