@@ -175,11 +175,14 @@ impl Hollow {
     ) -> BoxFuture<'static, io::Result<Hollow>> {
         Box::pin(async move {
             let (file, found) = StateFile::open(&config.data_dir, FILE).await?;
-            let state = match found {
-                Found::Content(content) => serde_json::from_slice(&content).unwrap_or_default(),
-                Found::Nothing | Found::Damaged => State::default(),
+            let content = match found {
+                Found::Content(content) => content,
+                Found::Nothing | Found::Damaged => <_>::default(),
             };
-            let state: State = state.after_restart(&config.boot_id, wall());
+            let state: State = serde_json::from_slice(&content).unwrap_or_default();
+            let state = state.after_restart(&config.boot_id, wall());
+            // An agent must be able to start on a full disk, because only it can free the space.
+            let is_saved = serde_json::to_vec(&state).is_ok_and(|encoded| encoded == content);
             let images = state.containers.values().map(|container| container.config.image.clone()).collect();
             let inner = Inner {
                 state,
@@ -206,7 +209,9 @@ impl Hollow {
             };
             shared.faults.reset_running();
             let hollow = Hollow(Arc::new(shared));
-            hollow.0.durable().await.map_err(|error| io::Error::other(error.to_string()))?;
+            if !is_saved {
+                hollow.0.durable().await.map_err(|error| io::Error::other(error.to_string()))?;
+            }
             let recovery = rt::task::spawn("hollow-recovery", Arc::clone(&hollow.0).recover());
             hollow.0.lock().recovery = Some(recovery.abort_on_drop());
             hollow.resume_containers();

@@ -38,7 +38,7 @@ mod translate;
 pub mod upkeep;
 mod volumes;
 
-pub use agent::{Agent, AgentView, ContainerView, PodView, StartError};
+pub use agent::{Agent, AgentView, ContainerView, FAILURE_CONDITION, PodView, StartError};
 pub use config::{AgentConfig, ContainerSettings, MachineInfo, PodGuard, Registration};
 pub use folders::Folders;
 pub use resources::Capacity;

@@ -161,6 +161,7 @@ impl Core {
         let volume_images = entry.facts.volume_images.clone();
         let work = Work {
             pod: record.allocated_pod(&entry.pod),
+            is_discarded: entry.gone || must_be_deleted(&entry.pod) || record.is_evicted(),
             record,
             sandbox,
             image,

@@ -43,6 +43,7 @@ pub(super) struct Tools {
     pub(super) services: Option<Following>,
     pub(super) last_known: LastKnown,
     pub(super) questions: ListingCounter,
+    pub(super) sandboxes: sandbox::Creations,
     /// `None` if containers cannot see files of the node.
     pub(super) volumes: Option<Arc<volumes::Volumes>>,
     /// `None` if the node can have no CSI drivers.
@@ -118,6 +119,8 @@ pub(super) struct Work {
     pub(super) volume_images: BTreeMap<String, String>,
     /// The runtime's listing of the pod.
     pub(super) listing: Listing,
+    /// True if the pod is deleted or evicted, so that nothing of it runs here again.
+    pub(super) is_discarded: bool,
 }
 
 /// Returns the outcome of a step whose task panicked.
@@ -155,9 +158,7 @@ fn effect_index(step: &Step) -> u64 {
 
 async fn perform(tools: &Tools, work: &Work, step: &Step, cancel: &Notify) -> Outcome {
     let mut started = None;
-    // A start saves them once its container exists.
-    let saved = if matches!(step, Step::Start { .. }) { Ok(()) } else { tools.records.save().await };
-    let mut left = match saved {
+    let mut left = match save_before(tools, work, step).await {
         Err(error) => StepResult::nothing(failure_of(step), &error),
         Ok(()) => match step {
             Step::SetUpVolumes => {
@@ -203,6 +204,23 @@ async fn perform(tools: &Tools, work: &Work, step: &Step, cancel: &Notify) -> Ou
         }
     }
     Outcome { left, started, listed }
+}
+
+/// Saves the records that a step relies on. Removing a discarded pod goes ahead on a full disk, because it may be the
+/// only way to free space. A crash before the next save then loses the exit codes of its containers.
+async fn save_before(tools: &Tools, work: &Work, step: &Step) -> io::Result<()> {
+    let frees_space = match step {
+        // A start saves them once its container exists.
+        Step::Start { .. } => return Ok(()),
+        Step::StopSandbox { .. } | Step::RemoveSandbox { .. } | Step::RemoveContainer { .. } | Step::RemoveVolumes => {
+            work.is_discarded
+        }
+        Step::SetUpVolumes | Step::CreateSandbox { .. } | Step::Pull { .. } | Step::Resize { .. } => false,
+    };
+    match tools.records.save().await {
+        Err(error) if frees_space && error.kind() == io::ErrorKind::StorageFull => Ok(()),
+        saved => saved,
+    }
 }
 
 fn failure_of(step: &Step) -> FailureKind {

@@ -27,6 +27,8 @@ pub(super) struct Health {
     pub(super) network: Option<String>,
     /// The part of the agent that has stopped making progress, if any.
     pub(super) stalled: Option<String>,
+    /// The lasting failure that the Node shows, if any.
+    pub(super) failure: Option<telemetry::Failure>,
     /// A note about the network for the message of the Ready condition.
     pub(super) remark: Option<String>,
     /// Images that the Node's status shows.

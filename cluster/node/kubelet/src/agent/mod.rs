@@ -35,6 +35,7 @@ mod upkeep;
 mod view;
 mod writer;
 
+pub use node::FAILURE_CONDITION;
 pub use view::{AgentView, ContainerView, PodView};
 
 use crate::config::{AgentConfig, MachineInfo};
@@ -149,9 +150,11 @@ impl Agent {
             let shared =
                 view::AgentState::new(&config.node, tools.records.clone(), writer.clone(), tools.runtime.clone());
             let stop = Arc::new(Notify::new());
+            let lease_client = tools.client.with_own_connections();
             let beat = node::NodeStatusLoop {
                 config: config.clone(),
                 client: tools.client.clone(),
+                spare: lease_client.clone(),
                 shared: shared.clone(),
                 mounter: tools.mounter.clone(),
                 devices: tools.devices.clone(),
@@ -162,11 +165,7 @@ impl Agent {
                 let nodes = informers.subscribe_to(&[api::resource::of::<api::core::v1::Node>()]);
                 beat.clone().run(nodes)
             };
-            let leases = node::Leases {
-                config: config.clone(),
-                client: tools.client.with_own_connections(),
-                shared: shared.clone(),
-            };
+            let leases = node::Leases { config: config.clone(), client: lease_client, shared: shared.clone() };
             let progress = tools.client.progress("the writer of pod statuses");
             let (statuses, saved, writer_client, writer_sender) =
                 (writer.clone(), tools.records.clone(), tools.client.clone(), sender.clone());
@@ -286,6 +285,7 @@ async fn open_tools(
         pulls: Persisted::open(&config.data_dir, "image-pulls").await?,
         last_known: LastKnown::open(client.clone(), config.memory_dir.as_deref()).await,
         questions: ListingCounter::default(),
+        sandboxes: sandbox::Creations::new(client.failures()),
         volumes: linux.map(|linux| Volumes::new(config, client.clone(), recorder.clone(), linux, mounter.clone())),
         groups: linux.and_then(|linux| cgroups::Groups::new(linux, config, client.metrics())),
         client,

@@ -26,6 +26,9 @@ use mark::sometimes;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Type of the condition that a Node has while an action of its agent keeps failing.
+pub const FAILURE_CONDITION: &str = "seaworthy.dev/AgentFailure";
+
 /// The namespace of nodes' Leases.
 const LEASES: &str = "kube-node-lease";
 /// Initial retry delay, as in Kubernetes for registrations and leases.
@@ -103,9 +106,11 @@ pub(super) fn status(
         let (type_, reason, message) = pressure(condition, holds);
         (type_, holds, reason, message)
     });
-    let said = [memory, disk, pid, ready];
+    let failure = health.failure.as_ref().map(ToString::to_string);
+    let failure = failure.as_deref().map(|message| (FAILURE_CONDITION, true, "LastingFailure", message));
     let conditions = status.conditions.get_or_insert_default();
-    for (type_, holds, reason, message) in said {
+    conditions.retain(|it| it.type_ != FAILURE_CONDITION || failure.is_some());
+    for (type_, holds, reason, message) in [memory, disk, pid, ready].into_iter().chain(failure) {
         let holds = if holds { "True" } else { "False" };
         let since = conditions.iter().find(|it| it.type_ == type_ && it.status == holds);
         let since = since.and_then(|it| it.last_transition_time.clone());
@@ -179,6 +184,8 @@ const DELETED: &str = "it was deleted; restart this agent to register it again";
 pub(super) struct NodeStatusLoop {
     pub(super) config: AgentConfig,
     pub(super) client: Client,
+    /// The client of the Lease. If only its connection works, the node must still report that it is not ready.
+    pub(super) spare: Client,
     pub(super) shared: Arc<AgentState>,
     pub(super) mounter: Option<Arc<Mounter>>,
     pub(super) devices: Option<Arc<Devices>>,
@@ -191,9 +198,13 @@ impl NodeStatusLoop {
         let mut random = rt::random::stream("kubelet-node");
         let mut backoff = client::Backoff::new(RETRY_BASE, RETRY_LIMIT);
         let client = self.client.with_limits(REQUEST_TIMEOUT, 2);
+        let spare = self.spare.with_limits(REQUEST_TIMEOUT, 2);
         let attempts = client.failures().attempts("register or update the Node");
         let mut node = loop {
-            let registered = self.register(&client).await;
+            let registered = match self.register(&client).await {
+                Err(Error::Unreachable(_)) => self.register(&spare).await,
+                registered => registered,
+            };
             attempts.record(&registered);
             match registered {
                 Ok(node) => break node,
@@ -222,7 +233,10 @@ impl NodeStatusLoop {
             }
             let due = now.monotonic >= report_at || ((changed || is_doubtful) && now.monotonic >= earliest);
             if due {
-                let written = self.write(&client, node.clone()).await;
+                let written = match self.write(&client, node.clone()).await {
+                    Err(Error::Unreachable(_)) => self.write(&spare, node.clone()).await,
+                    written => written,
+                };
                 is_doubtful = written.is_err();
                 attempts.record(&written);
                 match written {
@@ -344,6 +358,7 @@ impl Leases {
         let mut lease: Option<Lease> = None;
         let attempts = self.client.failures().attempts("renew the node's Lease");
         let mut owner: Option<OwnerReference> = None;
+        let mut failing_renewals = 0;
         loop {
             // A dead connection must leave time for another within the grace period. After a failure, a slow server
             // gets the full timeout.
@@ -354,13 +369,17 @@ impl Leases {
             let wait = match renewed {
                 Ok(renewed) => {
                     self.check_progress();
+                    failing_renewals = self.report_failure(failing_renewals);
                     let interval = self.interval(&renewed);
                     lease = Some(renewed);
                     backoff.reset();
                     // Kubernetes' jitter of 4 percent.
                     interval + random.jitter(interval / 25)
                 }
-                Err(_) => backoff.next(&mut random),
+                Err(_) => {
+                    failing_renewals = 0;
+                    backoff.next(&mut random)
+                }
             };
             self.client.failures().jobs().pause("renew the node's Lease", wait).await;
         }
@@ -378,6 +397,22 @@ impl Leases {
             tracing::warn!("{name} makes no progress; check the disk and the container runtime, or restart the agent");
         }
         self.shared.node_changed().notify_one();
+    }
+
+    /// Shows a failure in the Node once it has outlasted several renewals in a row, which those of a lost connection do
+    /// not. Returns the number of such renewals, given that before this one.
+    fn report_failure(&self, earlier_renewals: u32) -> u32 {
+        let lasting = self.client.failures().lasting();
+        let renewals = if lasting.is_empty() { 0 } else { earlier_renewals.saturating_add(1) };
+        let health = &mut self.shared.lock().health;
+        // The first cause stays, because one that changes would be a write at each renewal.
+        let shown = health.failure.clone().filter(|shown| lasting.iter().any(|it| it.action == shown.action));
+        let failure = shown.or_else(|| lasting.into_iter().next().filter(|_| renewals > node_lease::RENEWALS));
+        if std::mem::replace(&mut health.failure, failure) != health.failure {
+            sometimes!("an agent reports a lasting failure, or its end");
+            self.shared.node_changed().notify_one();
+        }
+        renewals
     }
 
     /// Renews the Lease as it was last written, or else as the API has it. Creates it if there is none.

@@ -11,7 +11,24 @@ use api::node::v1::RuntimeClass;
 use client::Note;
 use client::plan::reference;
 use rt::net::TcpListener;
+use std::collections::BTreeSet;
 use std::io;
+use std::sync::Mutex;
+use std::time::Duration;
+use telemetry::{Attempts, Failures};
+
+/// Time for which creations must keep failing. The Node shows the failure only after further renewals of its Lease.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Time without a creation after which their failure is forgotten: longer than the backoff of a pod.
+const EXPIRY: Duration = Duration::from_secs(40);
+
+/// The runtime's recent creations of sandboxes. They are failing only if those of several pods do, because a single pod
+/// may have a setting that the runtime refuses.
+pub(super) struct Creations {
+    attempts: Attempts,
+    /// The UIDs of the first two pods that have failed since the last success.
+    failed: Mutex<BTreeSet<String>>,
+}
 
 /// Creates a pod's sandbox.
 pub(super) async fn create(tools: &Tools, work: &Work, attempt: u32) -> StepResult {
@@ -50,7 +67,26 @@ async fn run(tools: &Tools, work: &Work, config: &SandboxConfig) -> Result<Strin
     if tools.runtime.has_filesystem() {
         check_ports(config).await?;
     }
-    tools.runtime.run_sandbox(config).await.map_err(|error| error.to_string())
+    let created = tools.runtime.run_sandbox(config).await.map_err(|error| error.to_string());
+    tools.sandboxes.record(work.pod.uid(), created.as_ref().err());
+    created
+}
+
+impl Creations {
+    pub(super) fn new(failures: &Failures) -> Self {
+        let attempts = failures.attempts("create the sandboxes of pods").with_patience(PATIENCE).with_expiry(EXPIRY);
+        Self { attempts, failed: Mutex::default() }
+    }
+
+    fn record(&self, uid: &str, error: Option<&String>) {
+        let mut failed = rt::lock(&self.failed);
+        if error.is_none() {
+            failed.clear();
+        } else if failed.len() < 2 {
+            failed.insert(uid.to_owned());
+        }
+        self.attempts.record_for("", error.filter(|_| failed.len() > 1));
+    }
 }
 
 /// Returns the configuration of a pod's sandbox, and messages about DNS settings that had to be left out.

@@ -346,6 +346,11 @@ impl Record {
         record
     }
 
+    /// Returns whether this node has evicted the pod.
+    pub fn is_evicted(&self) -> bool {
+        matches!(&self.verdict, Some(Verdict::Over { reason, .. }) if reason == EVICTED)
+    }
+
     /// Returns the record of a container, which is empty if the container never started.
     pub fn container(&self, name: &str) -> &ContainerRecord {
         self.containers.get(name).unwrap_or(&NEVER_STARTED)

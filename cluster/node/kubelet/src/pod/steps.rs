@@ -2,9 +2,7 @@
 
 use super::actions::{Step, Stop, Wanted};
 use super::life::{DecisionBuilder, State};
-use super::record::{
-    ContainerRecord, EVICTED, FailureKind, Hook, Resize, SANDBOX, VOLUMES, Verdict, Volumes, is_running,
-};
+use super::record::{ContainerRecord, FailureKind, Hook, Resize, SANDBOX, VOLUMES, Volumes, is_running};
 use super::spec::{self, Kind, Named};
 use crate::runtime::{Container, ContainerState, Exit, Sandbox};
 use mark::sometimes;
@@ -401,7 +399,7 @@ impl<'a> DecisionBuilder<'a> {
         }
         // Keep the containers of a terminated pod until it is deleted, because users read their logs. As in Kubernetes,
         // an evicted pod frees its files at once.
-        let is_evicted = matches!(&self.record.verdict, Some(Verdict::Over { reason, .. }) if reason == EVICTED);
+        let is_evicted = self.record.is_evicted();
         self.step = if self.view.wanted == Wanted::End || self.view.facts.reclaim || is_evicted {
             let sandbox = self.view.listing.sandboxes.first().map(|it| Step::RemoveSandbox { id: it.id.clone() });
             let container = self.view.listing.containers.first().map(|it| Step::RemoveContainer { id: it.id.clone() });

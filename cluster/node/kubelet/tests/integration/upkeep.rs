@@ -11,6 +11,7 @@ use rt::fs;
 use rt::time::sleep;
 use serde_json::json;
 use simulator::kernel::{Config, Kernel};
+use simulator::{CallEffect, CallFault};
 
 const GIB: u64 = 1 << 30;
 
@@ -163,6 +164,40 @@ fn the_pod_that_fills_the_disk_is_evicted_alone_although_nothing_of_it_runs() {
             assert_eq!(condition(&scene, "DiskPressure").unwrap().status, "False");
         });
     }
+}
+
+/// Only the agent's writes fail, because the hollow runtime needs its disk to stop a container, unlike containerd.
+#[test]
+fn the_files_of_an_evicted_pod_are_removed_although_no_record_can_be_written() {
+    let configure = |config: &mut AgentConfig| {
+        config.upkeep = Upkeep::parse([("evictionHard.nodefs.available", "960Mi")]).unwrap();
+    };
+    with_configured_node(Some(kernel()), configure, 1, |scene| async move {
+        let mut culprit = json!(pod("culprit", 0));
+        culprit["spec"]["volumes"] = json!([{"name": "e", "emptyDir": {}}]);
+        culprit["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "e", "mountPath": "/e"}]);
+        scene.api.put("pods", "default", culprit);
+        scene.api.create_pod(&pod("healthy", 0));
+        scene.ready("culprit").await;
+        scene.ready("healthy").await;
+        let operation = simulator::operations().find(|it| it.name == "file.write_at").unwrap();
+        let (caller, effect) = ("*/pods.json*".to_owned(), CallEffect::Fail(operation.error("ENOSPC").unwrap()));
+        let fault = CallFault { operation: operation.name.to_owned(), caller, effect, once: false };
+        scene.world.set_call_fault(scene.node, 0, Some(fault));
+        let uid = scene.target("culprit").pod_uid;
+        let path = format!("/var/lib/kubelet/pods/{uid}/volumes/kubernetes.io~empty-dir/e/a");
+        let is_removed = async move {
+            fs::write(&path, vec![1; 65 << 20], 0o644).await.unwrap();
+            sleep(s(60)).await;
+            fs::metadata(&path).await.is_err()
+        };
+        assert!(scene.world.spawn_on(scene.node, "fill", is_removed).await.unwrap());
+        assert!(scene.world.calls_hit(scene.node, 0) > 0);
+        scene.world.set_call_fault(scene.node, 0, None);
+        scene.phase("culprit", "Failed", s(30)).await;
+        scene.until("peace", s(30), |scene| condition(scene, "Ready").filter(|it| it.status == "True")).await;
+        assert_eq!(phase_of(&scene.api.pod("healthy").unwrap()), "Running");
+    });
 }
 
 #[test]

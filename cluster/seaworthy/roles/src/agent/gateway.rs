@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! agent ─ gateway.json: API servers, certificate, addresses ─▶ seaworthy gateway ─┬▶ dns      at the cluster DNS IP
-//!   └─ starts it, adopts it, replaces it after an upgrade                         └▶ ingress  on all addresses
+//!   └─ starts, adopts, probes and replaces it                                     └▶ ingress  on all addresses
 //! ```
 //!
 //! The agent rewrites the file when its certificate is renewed, and the gateway reloads it periodically.
@@ -15,6 +15,7 @@
 //! **Invariant:** an upgrade loses no request (`an_upgraded_agent_drops_no_request`).
 
 use crate::agent::known_servers;
+use crate::agent::liveness::until_hung;
 use crate::agent::network_keys::{Keys, NetworkKeys};
 use crate::agent::runtime::StubZones;
 use crate::files;
@@ -27,7 +28,7 @@ use rt::Live;
 use rt::disk::Dir;
 use rt::net::Range;
 use rt::task::BoxFuture;
-use rt::time::sleep;
+use rt::time::{sleep, timeout};
 use rt::tls::{ClientTls, Pair, TlsError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -368,7 +369,7 @@ impl Gateway {
         Gateway { daemon, dir: config.dir, settings, keys: config.keys }
     }
 
-    /// Keeps the gateway running, forever. The process continues when the future is dropped.
+    /// Keeps the gateway running and responding, forever. The process continues when the future is dropped.
     pub(crate) async fn keep(mut self) {
         self.daemon.find().await;
         let mut written = read(&format!("{}/{FILE}", self.dir)).await.ok();
@@ -386,6 +387,8 @@ impl Gateway {
             );
             self.daemon.stop(STOP_TIMEOUT).await;
         }
+        let dns = SocketAddr::new(self.settings.dns, DNS_PORT);
+        let mut hung = Box::pin(until_hung(dns));
         loop {
             (self.settings.authority, self.settings.keys) = self.keys.get();
             if written.as_ref() != Some(&self.settings) {
@@ -401,7 +404,11 @@ impl Gateway {
                 tracing::warn!(%error, "cannot start this node's gateway; cluster DNS does not answer");
             }
             self.daemon.trim_log(MAX_LOG_BYTES).await;
-            sleep(CHECK_INTERVAL).await;
+            if timeout(CHECK_INTERVAL, &mut hung).await.is_ok() {
+                tracing::warn!(%dns, "this node's gateway does not respond, and is replaced");
+                self.daemon.stop(Duration::ZERO).await;
+                hung.set(until_hung(dns));
+            }
         }
     }
 

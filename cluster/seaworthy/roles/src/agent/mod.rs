@@ -7,6 +7,7 @@ mod avoided;
 pub(crate) mod claim;
 pub(crate) mod gateway;
 pub mod known_servers;
+mod liveness;
 pub(crate) mod machine_check;
 mod memory;
 pub(crate) mod network;

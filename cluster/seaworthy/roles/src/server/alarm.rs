@@ -11,9 +11,9 @@ use super::progress::ask_pace;
 use super::store_handle::StoreHandle;
 use api::ObjectExt;
 use api::coordination::v1::Lease;
-use api::core::v1::Node;
+use api::core::v1::{Node, NodeCondition};
 use apiserver::Pace;
-use client::{Client, ClientConfig};
+use client::{Caches, Client, ClientConfig};
 use remedy::Remedy;
 use rt::Live;
 use rt::time::Instant;
@@ -66,6 +66,9 @@ impl Alarm {
     pub(crate) async fn run(self) {
         let [service, change, nodes, space] =
             [SERVE, CHANGE_MEMBERS, "use the node", "extend its log"].map(|it| self.failures.attempts(it));
+        let stream = self.failures.attempts("write to standard error");
+        // Agents report only failures that already last.
+        let agents = self.failures.attempts("rely on the node").with_patience(Duration::ZERO);
         let leaders = self.failures.attempts("find a server that runs").with_patience(LEADER_TIMEOUT);
         let mut peers = BTreeMap::new();
         let mut renewals = BTreeMap::new();
@@ -78,7 +81,11 @@ impl Alarm {
             change.record_for("", self.pending_change(&health));
             let is_full = health.members.get(&self.store.member()).is_some_and(|own| own.disk_full);
             space.record_for("", is_full.then_some("its disk is full, and writes will fail soon; make room"));
-            nodes.record_all(&self.unready_nodes());
+            stream.record_for("", rt::log::trouble().map(|why| format!("{why}; its log lines may be lost")));
+            let caches = self.node_caches();
+            nodes.record_all(&caches.as_ref().map(unready_nodes).unwrap_or_default());
+            agents.record_all(&caches.as_ref().map(failing_agents).unwrap_or_default());
+            drop(caches);
             for component in &self.elected {
                 let version = lease(&self.store, component).map(|lease| lease.metadata.resource_version);
                 let is_stale = renewals.insert(component, version.clone()) == Some(version) && unready.is_none();
@@ -100,21 +107,11 @@ impl Alarm {
         Some(format!("until a majority of {names} has written it, nothing commits; {}", Remedy::StartOrRecover))
     }
 
-    /// Returns the nodes that are neither ready nor cordoned, if they are a third of all, as when one of three zones is
-    /// lost. Fewer are routine. Only the server that runs the controllers knows them.
-    fn unready_nodes(&self) -> BTreeMap<String, String> {
-        let caches = self.components.controllers.following().map(|following| following.caches());
-        let caches = caches.filter(|caches| caches.resources().any(|kind| kind.is::<Node>()));
-        let problem = |node: &Node| {
-            let ready = node.status.as_ref()?.conditions.iter().flatten().find(|it| it.type_ == "Ready")?;
-            let is_cordoned = node.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true));
-            let why = ready.message.as_deref().unwrap_or("not ready").trim_end_matches('.');
-            (ready.status != "True" && !is_cordoned)
-                .then(|| (node.name().into(), format!("{why}; {}", Remedy::RepairNode)))
-        };
-        let nodes = || caches.iter().flat_map(|caches| caches.all::<Node>());
-        let unready: BTreeMap<_, _> = nodes().filter_map(|node| problem(node)).collect();
-        if 3 * unready.len() >= nodes().count() { unready } else { BTreeMap::new() }
+    /// Returns caches with the Nodes. Only the server that runs the controllers has them.
+    fn node_caches(&self) -> Option<Caches> {
+        let caches = self.components.controllers.following()?.caches();
+        let has_nodes = caches.resources().any(|kind| kind.is::<Node>());
+        has_nodes.then_some(caches)
     }
 
     fn follow_roster(&self, peers: &mut BTreeMap<u64, Peer>) {
@@ -155,6 +152,35 @@ impl Alarm {
             peer.service.record_for(name, lasting_flaw(peer.flaws.make_contiguous()));
         }
     }
+}
+
+/// Returns the nodes that are neither ready nor cordoned, if they are a third of all, as when one of three zones is
+/// lost. Fewer are routine.
+fn unready_nodes(caches: &Caches) -> BTreeMap<String, String> {
+    let problem = |node: &Node| {
+        let ready = condition(node, "Ready").filter(|it| it.status != "True" && !is_cordoned(node))?;
+        let why = ready.message.as_deref().unwrap_or("not ready").trim_end_matches('.');
+        Some((node.name().into(), format!("{why}; {}", Remedy::RepairNode)))
+    };
+    let unready: BTreeMap<_, _> = caches.all::<Node>().filter_map(|node| problem(node)).collect();
+    if 3 * unready.len() >= caches.all::<Node>().count() { unready } else { BTreeMap::new() }
+}
+
+/// Returns the lasting failures that agents report. That of a silent node may be outdated.
+fn failing_agents(caches: &Caches) -> BTreeMap<String, String> {
+    let problem = |node: &Node| {
+        let failure = condition(node, kubelet::FAILURE_CONDITION)?.message.clone()?;
+        (condition(node, "Ready")?.status != "Unknown" && !is_cordoned(node)).then(|| (node.name().into(), failure))
+    };
+    caches.all::<Node>().filter_map(|node| problem(node)).collect()
+}
+
+fn condition<'a>(node: &'a Node, type_: &str) -> Option<&'a NodeCondition> {
+    node.status.as_ref()?.conditions.iter().flatten().find(|it| it.type_ == type_)
+}
+
+fn is_cordoned(node: &Node) -> bool {
+    node.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true))
 }
 
 /// Returns the name of the server that holds the Lease of a component, or held it last.
