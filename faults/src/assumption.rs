@@ -4,7 +4,7 @@
 //! **Invariant:** no checker names a kind or an action of a fault (`checkers_name_no_single_fault`).
 
 use crate::consequences::{MILD_LOSS_PERMILLE, TOLERATED_DRIFT_PERMILLE};
-use crate::{Component, Cut, DiskFault, FaultAction, Kind};
+use crate::{CallEffect, Component, Cut, DiskFault, FaultAction, Kind, Target};
 use serde::{Deserialize, Serialize};
 
 macro_rules! assumptions {
@@ -66,6 +66,8 @@ assumptions! {
     ElectionTimers "election timers",
     /// The disk works.
     Disks "disks",
+    /// Every sector of a server's files can be read. A server replaces its files if one cannot.
+    Sectors "sectors",
     /// The node keeps the data on its disk.
     NodeData "node data",
     /// Each server keeps its data, its address and its place in the cluster.
@@ -86,6 +88,10 @@ assumptions! {
     ContainerHealth "container health",
     /// The container runtime responds.
     Runtime "runtime",
+    /// A ready node can create sandboxes. As in Kubernetes, a pod that gets none is not moved.
+    Sandboxes "sandboxes",
+    /// A node's calls take their usual time. No alarm names a node that is only slow.
+    NodeSpeed "node speed",
     /// Images can be pulled.
     Registry "registry",
     /// No credential expires.
@@ -120,7 +126,7 @@ impl Kind {
     /// of its action, which a record may lack.
     pub fn breaks(self, assumption: Assumption, action: Option<&FaultAction>) -> bool {
         use Assumption::*;
-        use FaultAction::{ClockDrift, Disk, Hang, Loss, Partition, Slow};
+        use FaultAction::{Call, ClockDrift, Disk, Hang, Loss, Partition, Slow};
         // A frozen minority has the action of another kind.
         let of_action = action.filter(|_| self.outlasts()).and_then(|it| Kind::of_store().find(|kind| kind.fits(it)));
         let row = of_action.unwrap_or(self).row();
@@ -131,7 +137,9 @@ impl Kind {
             (PeerLinks, Some(Partition { cut, .. })) => matches!(cut, Cut::Symmetric | Cut::Peers),
             // Retransmissions can silence a link that does not count as severed.
             (Heartbeats, Some(Loss { permille, .. })) => *permille > MILD_LOSS_PERMILLE,
-            (Heartbeats, Some(action @ (Disk { .. } | Hang { .. } | Slow { .. }))) => action.stops_the_store(),
+            (Heartbeats, Some(action @ (Call { .. } | Disk { .. } | Hang { .. } | Slow { .. }))) => {
+                action.stops_the_store()
+            }
             (Heartbeats, _) => lists(Membership),
             (ElectionTimers, Some(ClockDrift { permille, .. })) => permille.abs_diff(1000) > TOLERATED_DRIFT_PERMILLE,
             (ElectionTimers, Some(Hang { component, .. })) => {
@@ -143,6 +151,9 @@ impl Kind {
             (ControllerSpeed, Some(Slow { component, .. })) => {
                 matches!(component, Component::Controllers | Component::Informers)
             }
+            (Sectors, Some(Call { call, .. })) => call.is_bad_sector(),
+            (Sandboxes, Some(Call { call, .. })) => call.fails_sandboxes(),
+            (NodeSpeed, Some(Call { target: Target::Node(_), call })) => matches!(call.effect, CallEffect::Slow(_)),
             (Speed, Some(ClockDrift { .. } | Disk { fault: DiskFault::Slow(_), .. })) => true,
             (Speed, _) => lists(LinkQuality) || lists(Cpu),
             (other, _) => lists(other),

@@ -98,6 +98,9 @@ pub fn harm(what: &FaultAction, hosts: &[Host], topology: Topology) -> Harm {
         Membership { fault, .. } if !fault.keeps_down() => impairs(Work::Writing),
         // Hollow containers are tasks of their agent's process.
         Kill { .. } | Restart { .. } | Replace { .. } | Pause { .. } | Reconfigure { .. } => impairs(Work::Serving),
+        Call { call, .. } if call.is_harmless() => Harm::default(),
+        // Any work of the host may depend on the call.
+        Call { .. } => impairs(Work::Serving),
         ClockJump { .. } | ClockFreeze { .. } | ClockDrift { .. } | Disk { .. } | Membership { .. } => {
             impairs(Work::Voting)
         }

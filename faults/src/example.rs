@@ -1,7 +1,7 @@
 //! An example of each kind of fault, for help texts and errors.
 
 use crate::draw::{Draw, SECOND};
-use crate::{Fault, FaultAction, Hosts, Kind, Target, Trigger, matrix};
+use crate::{CallEffect, FailingCall, Fault, FaultAction, Hosts, Kind, Target, Trigger, matrix};
 
 /// The hosts of a small cluster.
 const HOSTS: Hosts = Hosts { members: 3, client_hosts: 1, nodes: 4, zones: 2 };
@@ -17,6 +17,11 @@ impl Kind {
                 what: FaultAction::Pause { target: Target::Follower },
                 ..Kind::Pause.example()
             };
+        }
+        if self == Kind::Call {
+            let call = FailingCall::of_syncs(CallEffect::Fail("EIO".to_owned()));
+            let what = FaultAction::Call { target: Target::Leader, call };
+            return Fault { kind: self, what, ..Kind::Pause.example() };
         }
         if let Some(cell) = matrix::cells().find(|cell| cell.row.kind == self) {
             return cell.fault(0, matrix::FAULT_NS, HOSTS);

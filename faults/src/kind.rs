@@ -10,7 +10,8 @@
 use crate::Assumption;
 use crate::draw::Draw;
 use crate::{
-    CloudFault, Component, ContainerFault, Cut, DiskFault, FailingWrites, FloodRequests, MembershipFault, Ns, Target,
+    CloudFault, Component, ContainerFault, Cut, DiskFault, FailingCall, FailingWrites, FloodRequests, MembershipFault,
+    Ns, Target,
 };
 use serde::{Deserialize, Serialize};
 
@@ -415,6 +416,9 @@ kinds! {
     /// A cut between two sets of hosts, which both still reach all others.
     PartitionBetween = 83: "partition-between", Link, Members, Both, Never, true, [Links],
         Draw::partition_between, FaultAction::Partition { cut: Cut::Between(_), .. },
+    /// One operation fails, hangs or is slow for one caller: a pair of the [sweep](crate::calls).
+    Call = 84: "call", Process, Nodes, OnlyA, Never, true, [Disks Links LinkQuality Connections Components],
+        Draw::call, FaultAction::Call { .. },
 }
 
 impl Kind {
@@ -611,6 +615,8 @@ pub enum FaultAction {
     /// A validating webhook for the creation and update of every resource, with `failurePolicy: Ignore`, accepts
     /// connections and never responds.
     Webhook { timeout_seconds: u32 },
+    /// Calls of the target's processes to their machine fail, hang or are slow, also after a restart.
+    Call { target: Target, call: FailingCall },
 }
 
 /// Matches every action that has a target, and binds it.
@@ -651,6 +657,7 @@ macro_rules! targeting {
             | FaultAction::Reconnect { target: $target, .. }
             | FaultAction::Shutdown { target: $target }
             | FaultAction::Flush { target: $target }
+            | FaultAction::Call { target: $target, .. }
             | FaultAction::Flood { target: $target, .. }
     };
 }

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 
 pub mod aim;
 mod assumption;
+pub mod calls;
 mod cloud;
 mod component;
 mod consequences;
@@ -31,6 +32,7 @@ mod parts;
 pub mod storm;
 mod writes;
 pub use assumption::Assumption;
+pub use calls::{CallEffect, FailingCall};
 pub use cloud::CloudFault;
 pub use component::{Component, Informer};
 pub use consequences::{

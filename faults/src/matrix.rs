@@ -205,6 +205,7 @@ pub const REASONS: &[(&str, &[Kind])] = {
         ("it is `pods-lag` or `kind-lag` on other caches", &[WorkloadLag, CacheSkew]),
         ("leaves no majority that could heal", &[PartitionMajority]),
         ("every cell has it", &[NodeLost]),
+        ("it has a sweep of its own", &[Kind::Call]),
         ("an administrator ends it", &[DiskWipe, BitRot, WrongDirectory, MemberRemoval, AddressChange, Restore]),
         ("hits a cloud's API, which no role stands for", &[CloudStale, CloudResponse, CloudThrottling, CloudRefusal]),
         ("needs a cloud", &[CloudVolume, CloudCapacity, CloudZone, CloudTermination, CloudSpot, CloudUpgrade]),
@@ -249,6 +250,12 @@ pub fn second_fault(seed: u64) -> Option<Fault> {
     Some(second.fault(SECOND_FAULT_ID, SECOND_FAULT_NS, Hosts::default()))
 }
 
+/// Returns the loss of a node that joins the fault of each cell.
+pub(crate) fn node_loss() -> Fault {
+    let what = Lost { target: Target::Node(LOST_NODE) };
+    Fault { id: 1, kind: Kind::NodeLost, when: Trigger::At(LOSS_NS), for_ns: FOREVER_NS, what }
+}
+
 impl Cell {
     /// Returns the cell of a seed. Seed 1 is the first cell, and after the last they begin again.
     pub fn of(seed: u64) -> Self {
@@ -264,8 +271,6 @@ impl Cell {
 
     /// Returns the faults of the cell's trial.
     pub fn schedule(self, hosts: Hosts) -> Schedule {
-        let what = Lost { target: Target::Node(LOST_NODE) };
-        let loss = Fault { id: 1, kind: Kind::NodeLost, when: Trigger::At(LOSS_NS), for_ns: FOREVER_NS, what };
         let mishaps = (2..).zip(self.row.mishaps).map(|(id, &Mishap { kind, at_ns, for_ns, action })| Fault {
             id,
             kind,
@@ -273,7 +278,7 @@ impl Cell {
             for_ns,
             what: action(Target::Node(SICK_NODE)),
         });
-        Schedule { faults: [self.fault(0, FAULT_NS, hosts)].into_iter().chain(mishaps).chain([loss]).collect() }
+        Schedule { faults: [self.fault(0, FAULT_NS, hosts)].into_iter().chain(mishaps).chain([node_loss()]).collect() }
     }
 }
 

@@ -75,9 +75,10 @@ impl Gaps {
                     false,
                 );
             }
-            let has_fired = strike.is_some();
+            let has_fired = strike.is_some_and(|it| !crate::calls::is_miss(it));
             let remedy = match fault.when {
                 Trigger::At(_) if has_fired => continue,
+                _ if strike.is_some() && !has_fired => "choose an `operation` and a `caller` that occur while it lasts",
                 Trigger::At(_) if matches!(fault.what.target(), Target::Pods(_)) => {
                     "choose a time at which its pods run"
                 }

@@ -1,6 +1,7 @@
 //! The data of the tables as one JSON document, for scripts. Times are in nanoseconds, shares from 0 to 1.
 
 use crate::Report;
+use crate::calls::SweptCalls;
 use crate::coverage::Coverage;
 use crate::distribution::Figures;
 use crate::failure::Failure;
@@ -58,6 +59,9 @@ struct Facts<'a> {
     failures: &'a [Failure],
     lost_seeds: &'a BTreeSet<u64>,
     findings: Vec<Finding>,
+    /// For the sweep of calls, whether a fault has hit each pair that was tried.
+    #[serde(skip_serializing_if = "SweptCalls::is_empty")]
+    calls: &'a SweptCalls,
     #[serde(skip_serializing_if = "Option::is_none")]
     grid: Option<Grid>,
 }
@@ -154,6 +158,7 @@ impl Summary {
             failures: &self.failures,
             lost_seeds: &self.lost_seeds,
             findings: self.findings(),
+            calls: &self.calls,
             grid: self.matrix(),
         }
     }

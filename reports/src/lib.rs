@@ -15,6 +15,7 @@
 //! (`nothing_of_a_record_becomes_markup_and_nothing_is_fetched`).
 
 mod blocks;
+mod calls;
 mod coverage;
 mod distribution;
 mod failure;
@@ -40,6 +41,7 @@ mod triage;
 mod verdict;
 
 pub use blocks::{Block, Document};
+pub use calls::SweptCalls;
 pub use coverage::{Component, Coverage, Phase};
 pub use distribution::{Distribution, Figures};
 pub use failure::{Failure, failure_line};

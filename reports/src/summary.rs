@@ -3,6 +3,7 @@
 //! **Invariant:** the order in which summaries are merged does not matter (`merging_is_the_same_in_any_order`), so the
 //! result of a run does not depend on which worker was faster.
 
+use crate::calls::{self, SweptCalls};
 use crate::coverage::{self, Coverage};
 use crate::distribution::{self, Distribution};
 use crate::failure::Failure;
@@ -82,6 +83,9 @@ pub struct Summary {
     /// The cells of the matrix of lasting faults.
     #[serde(default)]
     pub grid: Grid,
+    /// The pairs of the sweep of calls.
+    #[serde(default)]
+    pub calls: SweptCalls,
     /// Faults that never fired, and outages that nothing judged.
     #[serde(default)]
     pub gaps: Gaps,
@@ -187,7 +191,7 @@ impl Summary {
         self.trials += 1;
         let failure = Failure::first_of(record);
         if failure.is_none() {
-            let is_unproven = self.add_unproven(record) || crate::grid::is_limit(record);
+            let is_unproven = self.add_unproven(record) || crate::grid::is_limit(record) || calls::has_missed(record);
             self.unproven += u64::from(is_unproven);
             self.held += u64::from(!is_unproven);
         }
@@ -212,6 +216,7 @@ impl Summary {
         healing::add(&mut self.healing, record);
         probes::add(&mut self.probes, record);
         self.grid.add(record);
+        self.calls.add(record);
         self.gaps.add(record);
         distribution::add(&mut self.distributions, record);
         let config = &record.config;
@@ -270,6 +275,7 @@ impl Summary {
             self.probes.entry(*probe).or_default().merge(more);
         }
         self.grid.merge(&other.grid);
+        self.calls.merge(&other.calls);
         self.gaps.merge(&other.gaps);
         for (name, more) in &other.distributions {
             self.distributions.entry(name.clone()).or_default().merge(more);
@@ -307,7 +313,8 @@ impl Summary {
 
     /// Returns the sentences about an application's requests, and about missing evidence that fails no run.
     pub(crate) fn notes(&self) -> Vec<String> {
-        self.tolerated.sentences().into_iter().chain(requests::sentences(&self.requests)).collect()
+        let tolerated = self.calls.sentence().into_iter().chain(self.tolerated.sentences());
+        tolerated.chain(requests::sentences(&self.requests)).collect()
     }
 
     fn exempt(&mut self, vantage: record::Vantage) {

@@ -15,7 +15,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// Every later consistent read sees an acknowledged write, unless it was overwritten. A member keeps its ID while
     /// its disk is intact, and an empty disk gets a new one.
     C2 "durability" Store Safety "Later reads see each acknowledged write, or a newer one."
-        => Store(store::c2_acknowledged_writes_stay::check);
+        => Store(store::c2_acknowledged_writes_stay::check) assumes [Sectors];
     /// Members that applied the same log hold the same state.
     C3 "replica agreement" Store Safety "Members that applied the same log hold the same state."
         => Store(store::c3_replicas_agree::check);
@@ -432,7 +432,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// While a healthy majority of the servers and a healthy node exist, a Deployment that is scaled up gets a new
     /// running pod within {bound}.
     C114 "new pods" Workloads Liveness(CONVERGE_NS) "New pods run while a fault lasts."
-        => Cluster(availability::pods) assumes [Health OpenAdmission];
+        => Cluster(availability::pods) assumes [Health OpenAdmission Sandboxes];
     /// While a pod that has served a Service runs and is reachable, calls to the Service by name do not all fail for
     /// longer than {bound}. This needs no server.
     C115 "Service calls" Network Liveness(CALL_NS) "Services respond while a fault lasts."
@@ -454,7 +454,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// is added for faults of nodes and of their links.
     C119 "alarms" Api Liveness(ALARM_NS) "A lasting fault is named by `status`."
         => Cluster(alarms::name_faults)
-        assumes [OneFault NoRestore OpenAdmission NumberedNodes ContainerHealth];
+        assumes [OneFault NoRestore OpenAdmission NumberedNodes ContainerHealth NodeSpeed];
     /// No server reports a problem under mild faults, or later than {bound} after the last fault.
     C120 "no false alarms" Api Liveness(CONVERGE_NS) "Alarms are raised only for faults, and end with them."
         => Cluster(alarms::are_founded) assumes [NoRestore OpenAdmission NumberedNodes];

@@ -293,6 +293,16 @@ impl Config {
         self.scenario == faults::matrix::SCENARIO
     }
 
+    /// Returns true if the seed selects a trial of the [sweep of calls](faults::calls).
+    pub fn is_sweep(&self) -> bool {
+        self.scenario == faults::calls::SCENARIO
+    }
+
+    /// Returns true if the seeds count through fixed faults on an idle cluster.
+    pub fn has_fixed_faults(&self) -> bool {
+        self.is_matrix() || self.is_sweep()
+    }
+
     /// Returns the long loss of a node that some seeds of a themed scenario have, unless it chooses its own faults.
     pub fn failover(&self, seed: u64) -> Option<faults::Failover> {
         let is_drawn = self.themed && self.faults && self.rules.is_none() && self.habits.is_none();

@@ -14,6 +14,9 @@ pub struct Size {
     pub object_bytes: u32,
     /// The store's quota, unless it is the default.
     pub quota_megabytes: Option<u32>,
+    /// The memory of each server, if it has a limit. A client then tries to store as much.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_megabytes: Option<u32>,
     /// Factor by which all work on servers takes longer. A small load then stands for a large one.
     pub cpu_slowdown: u32,
 }
@@ -24,6 +27,7 @@ impl Size {
         object_kind: ObjectKind::ConfigMaps,
         object_bytes: 1_000,
         quota_megabytes: None,
+        memory_megabytes: None,
         cpu_slowdown: 1,
     };
 

@@ -59,13 +59,14 @@ const BLIND_DIRECTORIES: [&str; 3] = ["faults", "workloads", "harness/checkers"]
 pub const STORES: [&str; 4] = ["store", "store-5", "busy", "calm"];
 
 /// Scenarios of a whole orchestrator.
-pub const CLUSTERS: [&str; 10] = [
+pub const CLUSTERS: [&str; 11] = [
     "deployments",
     "harbour",
     "squall",
     "self-healing",
     "bad-week",
     "lasting-faults",
+    "failing-calls",
     "cloud",
     "operations",
     "conformance",

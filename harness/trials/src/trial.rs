@@ -41,7 +41,7 @@ pub fn config(setting: &Setting) -> Result<Config, String> {
         ));
     }
     let is_too_small = setting.nodes.zip(config.cluster.as_ref()).is_some_and(|(nodes, own)| nodes < own.nodes);
-    if config.is_matrix() && (setting.pods.is_some() || setting.policy != Policy::Swarm || is_too_small) {
+    if config.has_fixed_faults() && (setting.pods.is_some() || setting.policy != Policy::Swarm || is_too_small) {
         return Err(format!(
             "the scenario {:?} has fixed faults and pods; omit --policy and --pods, and use --nodes only to add nodes",
             config.scenario
@@ -162,7 +162,7 @@ pub fn is_file(scenario: &str) -> bool {
 /// instead.
 fn bases() -> Vec<Base> {
     let all = storms::SCENARIOS.iter().filter_map(|(name, _)| storms::scenario(name));
-    all.filter(|config| config.rules.is_none() && config.steps.is_none() && !config.is_matrix())
+    all.filter(|config| config.rules.is_none() && config.steps.is_none() && !config.has_fixed_faults())
         .map(|config| (config.clone(), storms::swarm(&config)))
         .collect()
 }

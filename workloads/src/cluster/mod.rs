@@ -20,6 +20,7 @@ mod apiserver;
 mod cloud;
 mod controllers;
 mod grants;
+mod hoard;
 mod network;
 mod nodes;
 mod plan;
@@ -125,6 +126,9 @@ pub fn run_host(setting: Setting, host: u32) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         grants::grant(&setting).await;
         let mut tasks = start_users(&setting, host);
+        if let Some(megabytes) = setting.cluster.size.memory_megabytes.filter(|_| host == 0) {
+            tasks.push(rt::task::spawn("hoard", hoard::hoard(setting.client(host), megabytes)));
+        }
         if setting.cluster.calls_per_s > 0 {
             tasks.push(rt::task::spawn("callers", service_calls::callers(setting.clone(), host, setting.client(host))));
             tasks.push(rt::task::spawn("visitor", pod_calls::visitor(setting.clone(), host, setting.client(host))));

@@ -4,9 +4,10 @@ use super::{PERMILLE, SECOND_NS};
 use crate::Config;
 use faults::FaultAction::{self, *};
 use faults::aim::{Situation, Topology, cut_links, lagging_links, resolve};
+use faults::calls::{self, Operation};
 use faults::{
-    Actor, CloudFault, Component, ContainerFault, Cut, DiskFault, FailingWrites, Fault, Kind, MembershipFault, Target,
-    Trigger,
+    Actor, CallEffect, CloudFault, Component, ContainerFault, Cut, DiskFault, FailingCall, FailingWrites, Fault, Kind,
+    MembershipFault, Target, Trigger,
 };
 use std::ops::RangeInclusive;
 
@@ -110,7 +111,9 @@ pub(super) fn check_target(what: &FaultAction, class: HostClass, config: &Config
         {
             Err("this fault can only target nodes".to_owned())
         }
-        SlowCpu { .. } | Disk { .. } | Hang { .. } | Slow { .. } | Crash { .. } if class == HostClass::Client => {
+        SlowCpu { .. } | Disk { .. } | Hang { .. } | Slow { .. } | Crash { .. } | Call { .. }
+            if class == HostClass::Client =>
+        {
             Err("this fault can only target servers and nodes".to_owned())
         }
         Membership { target: Target::Members(_) | Target::Leaders, fault } if *fault != MembershipFault::Remove => {
@@ -197,6 +200,7 @@ fn check_strength(what: &FaultAction) -> Result<(), String> {
         Webhook { timeout_seconds } => within("timeout_seconds", timeout_seconds, WEBHOOK_SECONDS),
         Delay { delay_ns: 0, jitter_ns: 0, .. }
         | Slow { delay_ns: 0, .. }
+        | Call { call: FailingCall { effect: CallEffect::Slow(0), .. }, .. }
         | Containers { fault: ContainerFault::Slow(0) | ContainerFault::RuntimeLate(0), .. }
         | Cloud(CloudFault::Stale { lag_ns: 0 }) => zero("delay"),
         Rate { bytes_per_second: 0, .. } => zero("bandwidth"),
@@ -206,8 +210,25 @@ fn check_strength(what: &FaultAction) -> Result<(), String> {
         ClockSteps { every_ns: 0, .. } => zero("interval"),
         ClockDrift { permille: 0, .. } => Err("the clock's rate is 0; use clock-freeze to stop it".to_owned()),
         ClockDrift { permille: 1000, .. } => Err("the clock's rate is the correct one; use another".to_owned()),
+        Call { ref call, .. } => check_call(call),
         // The other actions accept any value.
         _ => Ok(()),
+    }
+}
+
+fn check_call(call: &FailingCall) -> Result<(), String> {
+    let Some(Operation { name, can_wait, errors }) = call.operation() else {
+        let names = Vec::from_iter(calls::operations().map(|it| it.name)).join(", ");
+        return Err(format!("there is no operation {:?}; operations are: {names}", call.operation));
+    };
+    match &call.effect {
+        CallEffect::Fail(error) if !errors.contains(&error.as_str()) => {
+            Err(format!("{name} does not fail with {error:?}; set `error` to one of: {}", errors.join(", ")))
+        }
+        CallEffect::Hang | CallEffect::Slow(_) if !can_wait => {
+            Err(format!("{name} returns at once, so it can only fail; remove `mode`"))
+        }
+        CallEffect::Fail(_) | CallEffect::Hang | CallEffect::Slow(_) => Ok(()),
     }
 }
 

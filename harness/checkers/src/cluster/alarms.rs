@@ -6,7 +6,7 @@ use super::{World, availability, excuses};
 use crate::findings::Findings;
 use faults::aim::Host;
 use faults::{Ns, Work};
-use record::Assumption::{ContainerHealth, NoPause, NodeData, Power, Processes, Speed, Webhooks};
+use record::Assumption::{ContainerHealth, NoPause, NodeData, NodeSpeed, Power, Processes, Speed, Webhooks};
 use record::{ALARM_NS, Guarantee, Observation, Strike, Verdict};
 
 /// Judges a fault that never ends, and beside which only nodes are lost, as in a cell of the matrix. Each second in
@@ -27,7 +27,9 @@ pub(crate) fn name_faults(world: &World<'_>) -> Verdict {
     };
     let has_no_server =
         (0..record.config.members).all(|it| strike.members.contains(&it) && (stops || keeps_exiting(it)));
-    if has_no_server || record.breaks(strike, &Guarantee::C119.assumed(ContainerHealth)) {
+    let is_unnoticed =
+        [ContainerHealth, NodeSpeed].iter().any(|it| record.breaks(strike, &Guarantee::C119.assumed(*it)));
+    if has_no_server || is_unnoticed {
         return findings.verdict();
     }
     // Servers learn of a faulty node from its heartbeats.
@@ -124,8 +126,8 @@ mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use crate::history_builder::seconds;
-    use faults::Kind;
-    use record::Alarm;
+    use faults::{CallEffect, FailingCall, FaultAction, Kind, Target};
+    use record::{Alarm, Probe, ProbeAttempt};
 
     /// Returns the numbers of violations of both guarantees, if s1 is down from 100 s and one server raises an alarm.
     fn violations(until_s: u64, member: u32, at_s: u64, problem: &str) -> [usize; 2] {
@@ -136,22 +138,19 @@ mod tests {
         [name_faults, are_founded].map(|check| history.read(check).violations.len())
     }
 
+    fn no_pod() -> ProbeAttempt {
+        let result = Err("no pod".to_owned());
+        ProbeAttempt { probe: Probe::Pod, client: 0, from_ns: seconds(100), until_ns: seconds(590), result }
+    }
+
     #[test]
     fn lost_nodes_must_be_named_once_they_can_be_detected() {
         let late = [(false, 175), (false, 185), (true, 135)].map(|(is_fast, at_s)| {
             let mut history = ClusterHistoryBuilder::new();
             history.record.config.cluster.as_mut().unwrap().fast_failover = is_fast;
             history.strike(Kind::NodePowerLoss, 100, 600).nodes = vec![0, 1, 2];
-            let result = Err("no pod".to_owned());
-            let probe = record::Probe::Pod;
             let cluster = &mut history.record.cluster;
-            cluster.probes.push(record::ProbeAttempt {
-                probe,
-                client: 0,
-                from_ns: seconds(100),
-                until_ns: seconds(590),
-                result,
-            });
+            cluster.probes.push(no_pod());
             cluster.alarms.push(Alarm {
                 at_ns: seconds(at_s),
                 member: 0,
@@ -160,6 +159,18 @@ mod tests {
             history.read(name_faults).violations.len()
         });
         assert_eq!(late, [0, 1, 1]);
+    }
+
+    #[test]
+    fn a_node_whose_calls_hang_must_be_named_and_a_slow_one_need_not() {
+        let unnamed = [CallEffect::Hang, CallEffect::Slow(SECOND_NS)].map(|effect| {
+            let mut history = ClusterHistoryBuilder::new();
+            let what = FaultAction::Call { target: Target::Node(0), call: FailingCall::of_syncs(effect) };
+            history.injects(Kind::Call, what, 100, 600).nodes = vec![0];
+            history.record.cluster.probes.push(no_pod());
+            history.read(name_faults).violations.len()
+        });
+        assert_eq!(unnamed, [1, 0]);
     }
 
     #[test]

@@ -7,7 +7,8 @@ use super::runs::instances;
 use crate::findings::Findings;
 use faults::aim::Host;
 use faults::{Ns, Work};
-use record::{Availability, CONVERGE_NS, Probe, ProbeAttempt, ProbeOutage, Record, Verdict};
+use record::Assumption::Sandboxes;
+use record::{Availability, CONVERGE_NS, Guarantee, Probe, ProbeAttempt, ProbeOutage, Record, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) fn writes(world: &World<'_>) -> Verdict {
@@ -108,7 +109,14 @@ fn expected(world: &World<'_>, probe: Probe) -> Vec<Period> {
     let periods: BTreeSet<Period> = match probe {
         Probe::Write => excuses.able(Work::Writing, &[]).into_iter().collect(),
         Probe::Watch => excuses.able(Work::Watching, &[]).into_iter().collect(),
-        Probe::Pod => nodes.flat_map(|node| excuses.able(Work::Reconciling, &[node])).collect(),
+        Probe::Pod => {
+            let record = world.record;
+            let stuck = record.strikes.iter().filter(|it| record.breaks(it, &Guarantee::C114.assumed(Sandboxes)));
+            let others = gaps(stuck.map(|it| (it.from_ns, it.until_ns)), record.ended_ns);
+            let able = nodes.flat_map(|node| excuses.able(Work::Reconciling, &[node]));
+            let overlaps = able.flat_map(|able| others.iter().map(move |it| (it.0.max(able.0), it.1.min(able.1))));
+            overlaps.filter(|(from_ns, until_ns)| from_ns < until_ns).collect()
+        }
         Probe::Call => {
             let served = served(world);
             // A Service must come up at all, and get new pods once the faults are over.
@@ -145,7 +153,7 @@ fn served(world: &World<'_>) -> Vec<Period> {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
-    use faults::Kind;
+    use faults::{CallEffect, FailingCall, FaultAction, Kind, Target};
     use serde_json::json;
     use std::ops::Range;
 
@@ -171,6 +179,20 @@ mod tests {
             strike.nodes = nodes.to_vec();
             history.read(|world| check(world, probe)).violations.is_empty()
         })
+    }
+
+    #[test]
+    fn of_the_calls_of_one_node_only_those_for_sandboxes_excuse_new_pods() {
+        let is_excused = |caller: &str, until_s| {
+            let mut history = failing(Probe::Pod, &(10..90));
+            let (operation, effect) = ("net.configure".to_owned(), CallEffect::Fail("EPERM".to_owned()));
+            let call = FailingCall { operation, caller: caller.to_owned(), effect, once: false };
+            history.injects(Kind::Call, FaultAction::Call { target: Target::Node(0), call }, 10, until_s).nodes =
+                vec![0];
+            history.read(pods).violations.is_empty()
+        };
+        let cases = [("kubelet-step", 90), ("kubelet-step", 20), ("proxy", 90)];
+        assert_eq!(cases.map(|(caller, until_s)| is_excused(caller, until_s)), [true, false, false]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The parts of C2, C5 and C6 that concern the membership.
 
 use crate::findings::Findings;
-use record::{Identity, PROGRESS_NS, Record};
+use record::{Assumption, Guarantee, Identity, Ns, PROGRESS_NS, Record, Strike};
 
 /// C2: a member gives up its ID, and with it the writes that it acknowledged, only if the harness replaced or damaged
 /// its directory. Otherwise a member could hide a bug that damages its log by rejoining. An empty directory never gets
@@ -13,6 +13,7 @@ pub(crate) fn ids_belong_to_disks(record: &Record, findings: &mut Findings) {
         let change = record.membership.directory_of(member, at_ns);
         if let Some(before) = before
             && change.is_none_or(|change| change.at_ns < before.at_ns)
+            && !(before.cluster_id == cluster_id && had_bad_sector(record, member, before.at_ns, at_ns))
         {
             let loss = if before.cluster_id == cluster_id {
                 format!("its member ID changed from {} to {raft_id}", before.raft_id)
@@ -27,6 +28,12 @@ pub(crate) fn ids_belong_to_disks(record: &Record, findings: &mut Findings) {
             findings.violated(at_ns, format!("s{} has ID {raft_id}, which belongs to another disk", member + 1));
         }
     }
+}
+
+/// Returns whether a fault has kept a member from reading its files between these times.
+fn had_bad_sector(record: &Record, member: u32, from_ns: Ns, until_ns: Ns) -> bool {
+    let hits = |it: &&Strike| it.busy && it.members.contains(&member) && it.from_ns < until_ns && from_ns < it.until_ns;
+    record.strikes.iter().filter(hits).any(|it| record.breaks(it, &Guarantee::C2.assumed(Assumption::Sectors)))
 }
 
 /// C5: only a restore begins another cluster, which would have its own leader.
@@ -61,6 +68,7 @@ pub(crate) fn all_become_voters(record: &Record, findings: &mut Findings) {
 mod tests {
     use super::*;
     use crate::history_builder::{HistoryBuilder, seconds};
+    use faults::{CallEffect, FailingCall, Fault, FaultAction, Kind, Target};
     use record::Guarantee::{C2, C5, C6};
     use record::{DirectoryChange, Quorum, VoterSet};
 
@@ -87,6 +95,22 @@ mod tests {
         returns(false, 8, 2).flags(C2, "its cluster ID changed from 7 to 8");
         returns(true, 7, 2).flags(C2, "belongs to another disk");
         returns(true, 8, 4).flags(C5, "in cluster 8 instead of 7");
+    }
+
+    #[test]
+    fn of_failing_calls_only_a_bad_sector_of_its_own_explains_a_new_id() {
+        let with_fault = |operation: &str, member| {
+            let mut history = returns(false, 7, 4);
+            history.strike(Kind::Call, 3, 20).members = vec![member];
+            let call =
+                FailingCall { operation: operation.into(), ..FailingCall::of_syncs(CallEffect::Fail("EIO".into())) };
+            let what = FaultAction::Call { target: Target::Member(member), call };
+            history.record.schedule.faults.push(Fault { id: 0, what, ..Kind::Call.example() });
+            history
+        };
+        with_fault("file.read_at", 1).passes(C2, 0);
+        with_fault("file.read_at", 0).flags(C2, "s2 lost its data");
+        with_fault("file.sync_data", 1).flags(C2, "s2 lost its data");
     }
 
     /// Returns a minute without commits or faults, with these voters.

@@ -59,7 +59,7 @@ mod view;
 mod writes;
 
 use faults::matrix::{self, Cell};
-use faults::{Hosts, Kind, Ns, Schedule, Swarm};
+use faults::{Hosts, Kind, Ns, Schedule, Swarm, calls};
 use record::{Backend, Cluster, Config, FaultRules, Record, Size};
 use stage::{administrator, cloud};
 use std::collections::BTreeSet;
@@ -91,6 +91,7 @@ pub fn run(trial: Trial) -> Outcome {
         seed: trial.seed,
         executor_seed: trial.executor_seed,
         profile: trial.profile,
+        lists_calls: trial.lists_calls,
         tls: trial.config.steps.is_some(),
         backend: match trial.config.backend {
             Backend::Madsim => simulator::Backend::Madsim,
@@ -156,6 +157,7 @@ pub fn trial(config: Config, seed: u64) -> Trial {
         schedule,
         keep_log: false,
         profile: false,
+        lists_calls: false,
         disk_lies: DiskLies::NONE,
         swerve: None,
     }
@@ -172,6 +174,9 @@ fn schedule(config: &Config, seed: u64) -> Schedule {
         schedule.faults.extend(matrix::second_fault(seed));
         schedule.faults.sort_by_key(|fault| fault.when.earliest());
         return schedule;
+    }
+    if config.is_sweep() {
+        return calls::schedule(seed);
     }
     let mut faults = match &config.rules {
         None => with_long_fault(usual_faults(config, seed), config, seed).faults,
@@ -262,7 +267,7 @@ const CLUSTER_ON_PERMILLE: u32 = 300;
 const CLUSTER_QUIET_ON_PERMILLE: u32 = 50;
 
 /// Names and descriptions of all scenarios.
-pub const SCENARIOS: [(&str, &str); 14] = [
+pub const SCENARIOS: [(&str, &str); 15] = [
     ("store", "a store of 3 (now and then 4) members under all kinds of faults, 30 operations per second"),
     ("store-5", "the same with 5 members, so that two may be lost"),
     ("busy", "a store of 3 members under all kinds of faults, 300 operations per second"),
@@ -276,6 +281,7 @@ pub const SCENARIOS: [(&str, &str); 14] = [
     ("self-healing", "a small one that suffers one fault of each family, and then loses a node"),
     ("bad-week", "a small one whose nodes serve a web site without servers, fill a disk and shut down"),
     (matrix::SCENARIO, "a small one with a fault that never ends; each seed is one kind of fault on one role"),
+    (calls::SCENARIO, "a small one in which a call to the machine fails; each seed is one operation of one caller"),
     ("cloud", "a small one whose nodes, volumes and load balancers come from a cloud that has faults of its own"),
     ("operations", "the whole program with TLS, run by an administrator who makes mistakes"),
     ("conformance", "a small one to which nothing happens: all of Kubernetes' conformance tests that it can run"),
@@ -314,7 +320,7 @@ pub fn scenario(name: &str) -> Option<Config> {
         "squall" => Some(squall(store)),
         "self-healing" => Some(of_file(name, include_str!("self-healing.toml"), store)),
         "bad-week" => Some(of_file(name, include_str!("bad-week.toml"), store)),
-        matrix::SCENARIO => Some(lasting_faults(store)),
+        matrix::SCENARIO | calls::SCENARIO => Some(lasting_faults(store)),
         "cloud" => Some(cloud::scenario(store)),
         "conformance" => Some(Config { faults: false, calm_ns: SUITE_NS, ..suite(store, 0) }),
         "conformance-storm" => Some(suite(store, TESTS_PER_STORM)),
@@ -358,8 +364,8 @@ fn of_file(name: &str, text: &str, store: Config) -> Config {
     record::parse_scenario(name.as_ref(), text, &[(base, swarm)], None).expect("a built-in scenario is valid")
 }
 
-/// Returns the trial of a cell of the matrix. Only the probes use the cluster, and with the fast preset the bounds for
-/// the lost node expire within two minutes.
+/// Returns the trial of a cell of the matrix, or of a failing call. Only the probes use the cluster, and with the
+/// fast preset the bounds for the lost node expire within two minutes.
 fn lasting_faults(store: Config) -> Config {
     let squall = squall(store);
     let idle = |it| Cluster { apps: 0, pods: 0, writes_per_ks: 0, calls_per_s: 0, fast_failover: true, ..it };

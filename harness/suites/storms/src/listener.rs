@@ -1,7 +1,7 @@
 //! The `tracing` subscriber through which a trial observes product code.
 //!
-//! It receives the events of crate `mark` and warnings. Everything else is disabled at its call site and costs one
-//! load.
+//! It receives the events of crate `mark` and warnings, and writes what servers and agents log by default to their
+//! [log streams](rt::log). Everything else is disabled at its call site and costs one load.
 
 use crate::application::Application;
 use crate::effects::Host;
@@ -50,7 +50,7 @@ impl Listener {
 
     /// Receives the events of this thread, until the guard is dropped.
     pub fn listen(self) -> DefaultGuard {
-        listen(move |event| self.handle(event))
+        simcluster::listen(|metadata| wanted(metadata) || is_logged(metadata), move |event| self.handle(event))
     }
 
     fn handle(&self, event: &Event<'_>) {
@@ -134,9 +134,16 @@ impl Listener {
             }
             target => {
                 let warning = Warning::of(event);
-                observer.warned(at_ns, member, &warning);
-                if target == client::INVALID_WRITE && member.or(number(&self.nodes)).is_some() {
-                    observer.record_event(ClusterEvent::InvalidWrite { at_ns, warning });
+                let is_of_product = member.or(number(&self.nodes)).is_some();
+                if wanted(event.metadata()) {
+                    observer.warned(at_ns, member, &warning);
+                }
+                if target == client::INVALID_WRITE && is_of_product {
+                    observer.record_event(ClusterEvent::InvalidWrite { at_ns, warning: warning.clone() });
+                }
+                drop(observer);
+                if is_of_product && is_logged(event.metadata()) {
+                    rt::log::write(warning + "\n");
                 }
             }
         }
@@ -148,6 +155,11 @@ fn wanted(metadata: &Metadata<'_>) -> bool {
         mark::MARK | mark::LEAD | mark::EFFECT | mark::WRITE | mark::CONTAINER => true,
         _ => metadata.is_event() && *metadata.level() <= Level::WARN,
     }
+}
+
+/// Returns whether the program's default filter lets an event of the product through.
+fn is_logged(metadata: &Metadata<'_>) -> bool {
+    metadata.is_event() && *metadata.level() <= Level::INFO && !metadata.target().starts_with("madsim")
 }
 
 /// Passes the events of this thread to `handle`, until the guard is dropped.

@@ -5,8 +5,9 @@
 
 use faults::Ns;
 use record::Observation;
+use std::collections::BTreeSet;
 use store::server::MemberView;
-use store::types::Event;
+use store::types::{Event, EventKind};
 use workloads::store::watch_event;
 
 /// The result of all samples of one cluster so far.
@@ -55,10 +56,13 @@ impl Sampler {
         }
         *last_applied = view.applied;
         let mut seen = Vec::new();
+        let mut used_leases = BTreeSet::new();
         while self.revision < view.revision {
             let told = changes(self.revision + 1, MAX_REVISIONS);
             let Some((last, _)) = told.last() else { break };
             self.revision = *last;
+            let puts = told.iter().flat_map(|(_, events)| events).filter(|event| event.kind == EventKind::Put);
+            used_leases.extend(puts.map(|event| event.kv.lease).filter(|lease| *lease != 0));
             seen.extend(told.into_iter().map(|(revision, events)| {
                 let events = events.iter().map(watch_event).collect();
                 Observation::Applied { at_ns, member, revision, events }
@@ -66,19 +70,27 @@ impl Sampler {
         }
         if view.applied > self.leases_applied {
             self.leases_applied = view.applied;
-            if view.leases != self.leases {
-                self.compare_leases(at_ns, member, &view.leases, &mut seen);
-            }
+            self.compare_leases(at_ns, member, &view.leases, used_leases, &mut seen);
         }
         let (revision, applied, hash) = (view.revision, view.applied, view.state_hash);
         seen.push(Observation::State { at_ns, member, revision, applied, hash });
         Some(seen)
     }
 
-    fn compare_leases(&mut self, at_ns: Ns, member: u32, now: &[(i64, i64)], seen: &mut Vec<Observation>) {
+    /// After a jump of the leader's clock, a lease can begin and end between two samples. Only the keys that have
+    /// `used` it then show it.
+    fn compare_leases(
+        &mut self,
+        at_ns: Ns,
+        member: u32,
+        now: &[(i64, i64)],
+        mut used: BTreeSet<i64>,
+        seen: &mut Vec<Observation>,
+    ) {
         let exists = |leases: &[(i64, i64)], id: i64| leases.iter().any(|(other, _)| *other == id);
-        for (lease, _) in self.leases.iter().filter(|(id, _)| !exists(now, *id)) {
-            seen.push(Observation::LeaseGone { at_ns, member, lease: *lease });
+        used.extend(self.leases.iter().map(|(lease, _)| *lease));
+        for lease in used.into_iter().filter(|lease| !exists(now, *lease)) {
+            seen.push(Observation::LeaseGone { at_ns, member, lease });
         }
         for (lease, ttl_s) in now.iter().filter(|(id, _)| !exists(&self.leases, *id)) {
             seen.push(Observation::LeaseGranted { at_ns, member, lease: *lease, ttl_s: *ttl_s });
@@ -91,7 +103,7 @@ impl Sampler {
 mod tests {
     use super::*;
     use record::WatchEvent;
-    use store::types::{EventKind, KeyValue};
+    use store::types::KeyValue;
 
     fn view(applied: u64, revision: i64, leases: &[(i64, i64)]) -> MemberView {
         MemberView {
@@ -151,6 +163,14 @@ mod tests {
         let gone = sampler.sample(300, 1, &view(4, 1, &[]), changes);
         let ends = Observation::LeaseGone { at_ns: 300, member: 1, lease: 5 };
         assert_eq!(gone, Some(vec![ends, state(300, 1, 1, 4)]));
+    }
+
+    #[test]
+    fn a_lease_that_lives_between_two_samples_is_seen_to_end() {
+        let kv = KeyValue { key: "k".into(), lease: 5, ..KeyValue::default() };
+        let put = |_, _| vec![(2, vec![Event { kind: EventKind::Put, kv: kv.clone(), prev_kv: None }])];
+        let seen = Sampler::new(1).sample(100, 0, &view(3, 2, &[]), put).unwrap();
+        assert!(seen.contains(&Observation::LeaseGone { at_ns: 100, member: 0, lease: 5 }), "{seen:?}");
     }
 
     #[test]

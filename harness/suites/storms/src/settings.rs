@@ -27,6 +27,9 @@ const CLUSTER_STORE: StoreSetting =
 /// Size of a segment in a cell of the matrix, which writes too little to notice a full disk within a large one. The
 /// entry with the default roles must still fit.
 const MATRIX_SEGMENT_BYTES: u32 = 256 * 1024;
+/// The values for the sweep of calls, with which an idle cluster writes a snapshot while a fault lasts.
+const SWEEP_STORE: StoreSetting =
+    StoreSetting { snapshot_entries: 200, catch_up_entries: 100, segment_bytes: MATRIX_SEGMENT_BYTES };
 /// Time after which history is compacted, and TTL of Events: one minute each instead of five and sixty. So both happen
 /// several times in a trial, and Events do not fill most of the members, snapshots and memory.
 const HISTORY: Duration = Duration::from_secs(60);
@@ -42,8 +45,9 @@ const MAX_PODS_WITH_KNOBS: u32 = 100;
 /// scenarios with fixed faults expect the default values.
 pub(crate) fn draws_knobs(trial: &crate::trial::Trial) -> bool {
     let config = &trial.config;
-    let is_storm =
-        config.faults && !config.is_matrix() && config.rules.as_ref().is_none_or(|rules| rules.strikes.is_empty());
+    let is_storm = config.faults
+        && !config.has_fixed_faults()
+        && config.rules.as_ref().is_none_or(|rules| rules.strikes.is_empty());
     let is_small = config
         .cluster
         .as_ref()
@@ -59,17 +63,18 @@ pub(crate) fn draws_knobs(trial: &crate::trial::Trial) -> bool {
 pub(crate) struct Settings(pub(crate) u32);
 
 impl Settings {
-    pub(crate) fn store(self, config: &Config, member: MemberConfig) -> MemberConfig {
+    pub(crate) fn store(self, config: &Config, mut member: MemberConfig) -> MemberConfig {
         let usual = match &config.cluster {
+            Some(_) if config.is_sweep() => SWEEP_STORE,
             Some(_) if config.is_matrix() => StoreSetting { segment_bytes: MATRIX_SEGMENT_BYTES, ..CLUSTER_STORE },
             Some(_) => CLUSTER_STORE,
             None => STORE,
         };
+        member.set_quota(config.size().quota_megabytes.map(|it| u64::from(it) << 20));
         MemberConfig {
             snapshot_entries: self.of(0, usual.snapshot_entries),
             catch_up_entries: self.of(1, usual.catch_up_entries),
             segment_bytes: self.of(2, usual.segment_bytes.into()).try_into().unwrap_or(usual.segment_bytes),
-            quota_bytes: config.size().quota_megabytes.map_or(member.quota_bytes, |it| u64::from(it) << 20),
             progress_interval: self.time(3, member.progress_interval),
             ..member
         }

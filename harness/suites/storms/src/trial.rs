@@ -3,7 +3,7 @@
 use faults::{Ns, Schedule};
 use record::{Config, Record};
 use serde::{Deserialize, Serialize};
-use simulator::{DiskLies, Panicked, TaskCost, World};
+use simulator::{DiskLies, Listing, Panicked, TaskCost, World};
 use std::collections::BTreeMap;
 
 /// Nanoseconds in a second.
@@ -22,6 +22,8 @@ pub struct Trial {
     pub keep_log: bool,
     /// True to measure the cost of each kind of task. Does not change the trial.
     pub profile: bool,
+    /// True to list the calls of servers and nodes in [`Cost::calls`]. Does not change the trial.
+    pub lists_calls: bool,
     /// Deliberate misbehavior of the disks, for a trial that must fail. Disabled in all other trials, and not recorded.
     pub disk_lies: DiskLies,
     /// A change of the trial's course from some instant on; `None` to follow the seeds.
@@ -60,6 +62,8 @@ pub struct Cost {
     pub json: api::tally::Tally,
     /// Cost of each kind of task, by name, if it was measured.
     pub profile: BTreeMap<&'static str, TaskCost>,
+    /// The calls of each server and node before the inspection, by the name of the host, if they were listed.
+    pub calls: BTreeMap<String, Listing>,
 }
 
 impl Cost {
@@ -72,6 +76,7 @@ impl Cost {
             network_bytes: network.bytes,
             json: api::tally::of_this_thread(),
             profile: world.profile(),
+            calls: BTreeMap::new(),
         }
     }
 }

@@ -94,8 +94,11 @@ impl Run {
     /// Returns the requested seeds.
     pub fn seeds(&self) -> Range<u64> {
         let first = self.seed.unwrap_or(1);
-        let usual =
-            if self.setting.scenario == matrix::SCENARIO { matrix::cells().count() as u64 } else { DEFAULT_SEEDS };
+        let usual = match self.setting.scenario.as_str() {
+            matrix::SCENARIO => matrix::cells().count() as u64,
+            faults::calls::SCENARIO => faults::calls::trials(),
+            _ => DEFAULT_SEEDS,
+        };
         let count = self.seeds.unwrap_or(if self.seed.is_some() { 1 } else { usual });
         first..first.saturating_add(count)
     }

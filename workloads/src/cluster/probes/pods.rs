@@ -166,7 +166,7 @@ fn objects(probing: &Probing) -> [ApiWrite; 3] {
     let check = json!({"httpGet": {"path": "/healthz", "port": POD_PORT}, "periodSeconds": 5});
     called["containers"][0]["livenessProbe"] = check;
     let mut scaled = pod(probing, PROBE_DEPLOYMENT);
-    if probing.config.is_matrix() {
+    if probing.config.has_fixed_faults() {
         // The probe then fails for as long as the sick node gets pods.
         let node = &probing.nodes[record::SICK_NODE as usize];
         let term = json!({"matchExpressions": [{"key": HOSTNAME, "operator": "In", "values": [node]}]});

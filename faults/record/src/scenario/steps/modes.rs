@@ -7,8 +7,8 @@ use super::{targets, time};
 use crate::scenario::SECOND_NS;
 use faults::FaultAction::{self, *};
 use faults::{
-    CloudFault, Component, ContainerFault, Cut, DiskFault, FailingWrites, FloodRequests, Kind, MembershipFault, Ns,
-    Target, WriteFailure, WrittenResource,
+    CallEffect, CloudFault, Component, ContainerFault, Cut, DiskFault, FailingCall, FailingWrites, FloodRequests, Kind,
+    MembershipFault, Ns, Target, WriteFailure, WrittenResource,
 };
 use toml::Value;
 
@@ -37,6 +37,7 @@ pub(super) fn modes(kind: Kind) -> Vec<(&'static str, FaultAction)> {
         target: any(),
         writes: FailingWrites { resource: WrittenResource::Any, failure, permille: 1000 },
     };
+    let call = |effect| Call { target: any(), call: FailingCall::of_syncs(effect) };
     let mut all = vec![
         ("symmetric", partition(Cut::Symmetric)),
         ("peers", partition(Cut::Peers)),
@@ -113,6 +114,9 @@ pub(super) fn modes(kind: Kind) -> Vec<(&'static str, FaultAction)> {
         ("move", membership(MembershipFault::Move)),
         ("own-data", restore(None)),
         ("snapshot", restore(Some(10 * SECOND_NS))),
+        ("fail", call(CallEffect::Fail("EIO".to_owned()))),
+        ("hang", call(CallEffect::Hang)),
+        ("slow", call(CallEffect::Slow(4 * SECOND_NS))),
     ];
     all.extend(cloud_modes().map(|(mode, fault)| (mode, Cloud(fault))));
     for component in Component::OF_MEMBERS.into_iter().chain(Component::OF_NODES) {
@@ -173,6 +177,8 @@ pub(super) enum Parameter<'a> {
     /// A server or a zone, with the first letter of its name.
     Index(char, &'a mut u32),
     Resource(&'a mut WrittenResource),
+    Text(&'a mut String),
+    Flag(&'a mut bool),
 }
 
 /// Returns the parameters of an action with their keys.
@@ -218,6 +224,15 @@ pub(super) fn parameters(action: &mut FaultAction) -> Vec<(&'static str, Paramet
         ) => {
             vec![("zone", Index('z', zone))]
         }
+        Call { call: FailingCall { operation, caller, effect, once }, .. } => {
+            let of_effect = match effect {
+                CallEffect::Fail(error) => Some(("error", Text(error))),
+                CallEffect::Hang => None,
+                CallEffect::Slow(delay_ns) => Some(("delay", Duration(delay_ns))),
+            };
+            let selection = [("operation", Text(operation)), ("caller", Text(caller))];
+            selection.into_iter().chain(of_effect).chain([("once", Flag(once))]).collect()
+        }
         _ => Vec::new(),
     }
 }
@@ -234,6 +249,8 @@ impl Parameter<'_> {
             Self::Bytes(bytes) => i64::try_from(**bytes).unwrap_or(i64::MAX).into(),
             Self::Index(prefix, index) => format!("{prefix}{}", **index + 1).into(),
             Self::Resource(resource) => RESOURCES.iter().find(|(_, it)| it == *resource).map_or("", |it| it.0).into(),
+            Self::Text(text) => text.as_str().into(),
+            Self::Flag(flag) => (**flag).into(),
         }
     }
 
@@ -254,6 +271,8 @@ impl Parameter<'_> {
                 *index = value.as_str().and_then(|word| targets::index(prefix, word)).ok_or(expected)?;
             }
             Self::Resource(resource) => *resource = super::choice(value, RESOURCES.into())?,
+            Self::Text(text) => value.as_str().filter(|it| !it.is_empty()).ok_or(expected)?.clone_into(text),
+            Self::Flag(flag) => *flag = value.as_bool().ok_or(expected)?,
         }
         Ok(())
     }

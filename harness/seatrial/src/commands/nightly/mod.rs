@@ -35,8 +35,16 @@ use trials::trial::BUILD;
 const NAME: &str = "nightly";
 
 /// The scenarios without `--scenario`.
-const DEFAULT_SCENARIOS: [&str; 7] =
-    ["store", "squall", faults::matrix::SCENARIO, "bad-week", "deployments", "operations", scripts::NAME];
+const DEFAULT_SCENARIOS: [&str; 8] = [
+    "store",
+    "squall",
+    faults::matrix::SCENARIO,
+    faults::calls::SCENARIO,
+    "bad-week",
+    "deployments",
+    "operations",
+    scripts::NAME,
+];
 
 /// Minimum time for shrinking, which otherwise gets a tenth of the run time. A short trial needs about a CPU minute.
 const MIN_SHRINKING_TIME: Duration = Duration::from_secs(180);
@@ -60,7 +68,8 @@ Examples:
 A run begins with a canary: a trial on disks that lose synced data, which must fail. If it passes, the testbed is \
 broken: nothing else runs, and the exit code is 1. Next come as many seeds of \
 harness/seatrial/regressions.toml as fit into a tenth of the time, then new ones. The scenario `squall` is a short \
-trial of a small cluster. In `lasting-faults`, each seed is a cell of the matrix of faults that never end.
+trial of a small cluster. In `lasting-faults`, each seed is a cell of the matrix of faults that never end, and in \
+`failing-calls` the fault of one call to the machine.
 
 The results are in DIR/index.html and DIR/summary.md. Failures set the exit code, as for `run`. Leads, which are \
 alarms that may be harmless, and changes from the baseline do not. See docs/testbed/nightly.md.")]

@@ -172,6 +172,7 @@ impl Report {
         notes.extend(self.interrupted.then(|| "The night was interrupted before its time was over.".to_owned()));
         let grids = self.scenarios.iter().filter_map(|it| Some((it.grid.as_ref()?, &it.name)));
         notes.extend(grids.map(|(digest, name)| format!("{digest}. The grid is in {name}/index.html.")));
+        notes.extend(self.summary.calls.sentence());
         let idle = self.scenarios.iter().filter(|it| it.trials == 0 && !self.interrupted);
         notes.extend(idle.map(|it| format!("No time was left for a trial of {}; increase --minutes.", it.name)));
         if let Some((score, _)) = &self.mutants {

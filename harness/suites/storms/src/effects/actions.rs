@@ -57,6 +57,8 @@ pub(crate) enum Action {
     StandStill(Host, bool),
     /// Makes these writes of a host's API server fail (true) or succeed again.
     FailWrites(Host, FailingWrites, bool),
+    /// Starts (true) or ends the fault of calls with this id on a host.
+    Call(Host, u32, bool),
     /// Floods a host's API server: the host, the fault's id, and the number of clients with their requests.
     Flood(Host, u32, (u32, FloodRequests)),
     /// Makes a host's work take this many times as long.
@@ -91,6 +93,8 @@ pub(crate) fn actions(before: &Wanted, after: &Wanted) -> Vec<Action> {
     flood_actions(before, after, &mut actions);
     let changed = before.failing.symmetric_difference(&after.failing);
     actions.extend(changed.map(|at| Action::FailWrites(at.0, at.1, after.failing.contains(at))));
+    let changed = before.calls.symmetric_difference(&after.calls);
+    actions.extend(changed.map(|at| Action::Call(at.0, at.1, after.calls.contains(at))));
     let healed = before.components.keys().filter(|at| !after.components.contains_key(at));
     actions.extend(healed.map(|(host, component)| Action::Component(*host, *component, None)));
     actions.extend(before.still.difference(&after.still).map(|host| Action::StandStill(*host, false)));

@@ -87,6 +87,7 @@ impl Wanted {
             }
             FaultAction::StandStill { .. } => self.still.extend(hosts),
             FaultAction::FailWrites { writes, .. } => self.failing.extend(hosts.map(|host| (host, *writes))),
+            FaultAction::Call { .. } => self.calls.extend(hosts.map(|host| (host, active.fault.id))),
             FaultAction::Reconfigure { setting, .. } => hosts.for_each(|host| {
                 self.power(host, Power::Killed);
                 self.host(host).setting = Some(*setting);

@@ -25,6 +25,8 @@ pub(crate) struct Wanted {
     pub(super) still: BTreeSet<Host>,
     /// Writes that fail in the API server of a host.
     pub(super) failing: BTreeSet<(Host, FailingWrites)>,
+    /// The faults of calls, by host and id.
+    pub(super) calls: BTreeSet<(Host, u32)>,
 }
 
 /// The fault of a single component, from the least to the most severe.

@@ -2,6 +2,7 @@
 
 pub(crate) mod administrator;
 pub(crate) mod audits;
+mod calls;
 mod clients;
 pub(crate) mod cloud;
 mod conformance;
@@ -96,8 +97,11 @@ pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Out
     injector.abort();
     let (record, archives) = stage.collect(&trial);
     stage.clients.iter().for_each(|host| stage.world.kill(*host));
+    let calls = stage.listed_calls();
     let inspections = stage.inspect().await;
-    (stage.close(Record { inspections, ..record }), archives)
+    let mut outcome = stage.close(Record { inspections, ..record });
+    outcome.cost.calls = calls;
+    (outcome, archives)
 }
 
 /// The simulation of a trial and everything that controls it.
@@ -400,6 +404,7 @@ impl Stage {
             Action::StandStill(host, still) => {
                 host.member().into_iter().for_each(|member| self.views[member as usize].set(still));
             }
+            Action::Call(host, fault, is_on) => self.set_call_fault(host, fault, is_on),
             Action::Cpu(host, times) => self.set_cpu(host, times),
             Action::Flood(host, fault, (callers, requests)) => {
                 if let (Some(member), Some(flood), Some(crowd)) = (host.member(), self.nodes.flood, self.nodes.crowd) {
@@ -583,7 +588,7 @@ impl Stage {
         let seen = lock(&self.observer).close();
         let storm = std::mem::replace(&mut *lock(&self.storm), Storm::over());
         let record = Record {
-            strikes: storm.into_strikes(record.ended_ns),
+            strikes: storm.into_strikes(record.ended_ns).into_iter().map(|strike| self.with_hits(strike)).collect(),
             log_hash: seen.log_hash,
             checkpoints: seen.checkpoints,
             panics: self.world.panics().iter().map(panic_record).collect(),

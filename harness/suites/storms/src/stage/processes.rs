@@ -12,6 +12,7 @@ use roles::{Server, ServerConfig, ServerError};
 use rt::lock;
 use simulator::{Exit, ExitReason};
 use std::sync::Arc;
+use std::time::Duration;
 use store::Format;
 use store::server::{Refusal, StartError, StopReason};
 
@@ -22,11 +23,16 @@ const RESTART_NS: Ns = 1_000_000_000;
 /// Time that the administrator takes to restart a process.
 const MANUAL_RESTART_NS: Ns = 20_000_000;
 
+/// Memory that a server is charged for itself, and for each stored byte. A real one used 379 MiB to store 239.
+const BASE_MEMORY_BYTES: u64 = 128 << 20;
+const MEMORY_PER_BYTE: u64 = 2;
+
 impl Stage {
     pub(crate) fn start_members(self: &Arc<Self>) {
         for member in 0..self.config.members {
             let stage = Arc::clone(self);
             let process = move || -> Process { Box::pin(Arc::clone(&stage).member(member)) };
+            self.world.set_memory(self.members[member as usize], self.memory_bytes());
             self.world.start(self.members[member as usize], process);
         }
     }
@@ -70,6 +76,7 @@ impl Stage {
             biased;
             why = running.stopped() => why,
             Some(error) = async { Some(mirror.as_ref()?.stopped().await) } => panic!("the server stops: {error}"),
+            Some(bytes) = self.out_of_memory(&running) => panic!("out of memory with {bytes} stored bytes"),
         };
         match &why {
             // The member was downgraded after the newer format was in use, which a hand-written schedule may do. An
@@ -81,6 +88,22 @@ impl Stage {
             StopReason::Shutdown | StopReason::Disk(_) | StopReason::Refused(_) => {}
         }
         Ok(why)
+    }
+
+    fn memory_bytes(&self) -> Option<u64> {
+        self.config.size().memory_megabytes.map(|it| u64::from(it) << 20)
+    }
+
+    /// Returns the stored bytes once they exceed a server's memory, or `None` at once if that has no limit.
+    async fn out_of_memory(&self, server: &Server) -> Option<u64> {
+        let memory_bytes = self.memory_bytes()?;
+        loop {
+            let stored_bytes = server.store().local().latest().bytes();
+            if BASE_MEMORY_BYTES + MEMORY_PER_BYTE * stored_bytes > memory_bytes {
+                return Some(stored_bytes);
+            }
+            rt::time::sleep(Duration::from_nanos(record::SAMPLE_NS)).await;
+        }
     }
 
     /// Sets the version of a member's program from its next start on.

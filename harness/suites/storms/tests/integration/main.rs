@@ -1,6 +1,7 @@
 //! Tests of whole trials in both simulators.
 
 mod aims;
+mod calls;
 mod membership;
 mod operations;
 mod trial;

@@ -1,0 +1,45 @@
+//! The faults of calls on the hosts of a trial, and the listing of those calls.
+
+use crate::effects::Host;
+use crate::stage::Stage;
+use faults::{CallEffect, FailingCall, FaultAction, Kind, Strike};
+use simulator::{CallFault, Listing};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+impl Stage {
+    /// Starts or ends a scheduled fault of calls on a host.
+    pub(super) fn set_call_fault(&self, host: Host, id: u32, is_on: bool) {
+        let call = self.schedule.faults.iter().find_map(|fault| match &fault.what {
+            FaultAction::Call { call, .. } if is_on && fault.id == id => Some(call),
+            _ => None,
+        });
+        self.world.set_call_fault(self.id(host), id, call.and_then(call_fault));
+    }
+
+    /// Counts a fault of calls as busy only if it has hit one.
+    pub(super) fn with_hits(&self, strike: Strike) -> Strike {
+        let members = strike.members.iter().map(|member| Host::Member(*member));
+        let mut hosts = members.chain(strike.nodes.iter().map(|node| Host::Node(*node)));
+        let has_hit = hosts.any(|host| self.world.calls_hit(self.id(host), strike.fault) > 0);
+        Strike { busy: if strike.kind == Kind::Call { has_hit } else { strike.busy }, ..strike }
+    }
+
+    /// Returns the calls of the servers and nodes so far.
+    pub(super) fn listed_calls(&self) -> BTreeMap<String, Listing> {
+        let hosts = self.members.iter().chain(&self.nodes.ids);
+        hosts.map(|host| (self.world.name(*host), self.world.calls(*host))).collect()
+    }
+}
+
+/// Returns `None` if an edited trial names an error that the operation lacks. Its fault then hits nothing.
+fn call_fault(FailingCall { operation, caller, effect, once }: &FailingCall) -> Option<CallFault> {
+    let effect = match effect {
+        CallEffect::Fail(error) => {
+            simulator::CallEffect::Fail(simulator::operations().find(|it| it.name == operation)?.error(error)?)
+        }
+        CallEffect::Hang => simulator::CallEffect::Hang,
+        CallEffect::Slow(delay_ns) => simulator::CallEffect::Slow(Duration::from_nanos(*delay_ns)),
+    };
+    Some(CallFault { operation: operation.clone(), caller: caller.clone(), effect, once: *once })
+}
