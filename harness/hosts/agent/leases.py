@@ -22,6 +22,7 @@ STEP_NS = 1_000_000
 # These daemons would undo a clock step. The kernel truncates names to 15 characters.
 TIME_DAEMONS = ("chronyd", "ntpd", "systemd-timesyn")
 BLOCK_BYTES = 4096
+LOG_FAULTS = ("closed_log", "stalled_log")
 
 
 class Lease(NamedTuple):
@@ -90,6 +91,8 @@ class Leases:
         self.filter_packets()
         self.delay_packets()
         self.fill_disk()
+        for name, process in self.processes.items():
+            process.log_fault = next((kind for kind in LOG_FAULTS if name in self.faults(kind)), None)
         # Time daemons are paused before a step, and resumed after it is undone.
         if not self.faults("clock"):
             self.step_clock()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import os
 import select
@@ -14,6 +15,8 @@ import channel
 from channel import Message, Outbox
 
 F_GETPIPE_SZ = 1032
+# Interval at which a refused output checks whether its fault has ended.
+REFUSAL_SECONDS = 0.05
 
 
 class Process:
@@ -26,6 +29,8 @@ class Process:
         self.child: subprocess.Popen[bytes] | None = None
         self.start_pending = False
         self.signalled = False
+        # The kind of the lease that refuses its output.
+        self.log_fault: str | None = None
 
     def pid(self) -> int | None:
         child = self.child
@@ -66,6 +71,8 @@ class Process:
             for descriptor in waiting:
                 poll.register(descriptor, select.POLLIN)
             ready = dict(poll.poll())
+            if self.log_fault and waiting == {output, end}:
+                self.refuse_output(output, end)
             # The last output may have arrived between the checks of the two descriptors.
             ended, ready = end in ready, dict(poll.poll(0))
             if output in ready:
@@ -86,3 +93,19 @@ class Process:
                 self.changed()
         os.close(output)
         os.close(end)
+
+    def refuse_output(self, output: int, end: int) -> None:
+        """Closes or fills the pipe until the fault or the process ends. A writing end keeps its content meanwhile."""
+        writer = os.open(f"/proc/self/fd/{output}", os.O_WRONLY | os.O_NONBLOCK)
+        if self.log_fault == "closed_log":
+            os.dup2(writer, output, inheritable=False)
+        else:
+            with contextlib.suppress(BlockingIOError):
+                while True:
+                    os.write(writer, b" " * (select.PIPE_BUF - 1) + b"\n")
+        while self.log_fault and not select.select([end], [], [], REFUSAL_SECONDS)[0]:
+            pass
+        reader = os.open(f"/proc/self/fd/{writer}", os.O_RDONLY)
+        os.dup2(reader, output, inheritable=False)
+        os.close(reader)
+        os.close(writer)

@@ -22,6 +22,10 @@ pub enum Fault {
     Stop(String),
     /// Sends SIGSTOP, and SIGCONT when the lease ends.
     Pause(Victim),
+    /// Closes the pipe of a process's output, from its next line on.
+    ClosedLog(String),
+    /// Fills that pipe and stops reading it, from the next line on.
+    StalledLog(String),
     /// Leaves no space on [`crate::Host::disk`].
     FullDisk,
     /// Steps the wall clock, and with `every`, back and forth at that interval. Time daemons are paused meanwhile.
@@ -50,7 +54,7 @@ impl Fault {
             Self::Delay { .. } => Some(Capability::Delay),
             Self::FullDisk => Some(Capability::FullDisk),
             Self::Clock { .. } => Some(Capability::Clock),
-            Self::Kill(_) | Self::Stop(_) | Self::Pause(_) => None,
+            Self::Kill(_) | Self::Stop(_) | Self::Pause(_) | Self::ClosedLog(_) | Self::StalledLog(_) => None,
         }
     }
 }

@@ -41,6 +41,23 @@ fn a_process_starts_again_when_its_last_lease_ends() {
 
 #[test]
 #[ignore = "needs root, python3, busybox and sshd"]
+fn a_process_cannot_write_while_its_log_is_closed_or_stalled() {
+    let lab = Lab::open("log", Inventory::Loopback, &["a"]);
+    let host = &lab.hosts.all()[0];
+    for (name, fault) in [("closed", Fault::ClosedLog as fn(_) -> _), ("stalled", Fault::StalledLog)] {
+        let lease = host.lease(&fault(name.to_owned()), LONG);
+        let refused = host.dir().join(name);
+        let script = r#"write() { sleep 0.05; timeout 1 echo line; }
+            while write; do :; done; touch "$0"; until write; do :; done; rm "$0"; sleep 600"#;
+        host.start(name, &sh(script).arg(&refused));
+        until(|| refused.exists());
+        host.heal(lease);
+        until(|| !refused.exists());
+    }
+}
+
+#[test]
+#[ignore = "needs root, python3, busybox and sshd"]
 fn pause_applies_to_processes_that_start_later() {
     let lab = Lab::open("later", Inventory::Local, &["a"]);
     let host = &lab.hosts.all()[0];

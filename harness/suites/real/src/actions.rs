@@ -1,8 +1,9 @@
 //! Translates a scheduled fault into actions on machines. Does no I/O.
 
+use crate::names;
 use crate::placement::Placement;
 use faults::aim::{Host, cut_links, links_of};
-use faults::{ContainerFault, DiskFault, FaultAction, MembershipFault};
+use faults::{CallEffect, ContainerFault, DiskFault, FailingCall, FaultAction, MembershipFault};
 use hosts::{Fault, Victim};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -70,6 +71,11 @@ impl Victims {
                 on_each(Action::Lease(Fault::Clock { offset_ns: step_ns, every: Some(Duration::from_nanos(every_ns)) }))
             }
             FaultAction::PowerLoss { .. } => on_each(Action::Reboot),
+            FaultAction::Call { ref call, .. } if *call == FailingCall::of_silent_name_server() => {
+                self.on_daemons(hosts, |name| Fault::Pause(Victim::Process(names::first_server(&name))))
+            }
+            FaultAction::Call { ref call, .. } if *call == FailingCall::of_log(call.effect.clone()) => self
+                .on_daemons(hosts, if call.effect == CallEffect::Hang { Fault::StalledLog } else { Fault::ClosedLog }),
             // The cases above must match the table of fault kinds; `a_schedule_has_the_chosen_kinds_and_no_others`
             // checks that.
             _ => return None,

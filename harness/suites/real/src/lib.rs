@@ -16,7 +16,7 @@
 //! | `install`, `kubernetes`, `seaworthy`, `etcd` | the start of each system |
 //! | `probes`, `outside`, `leadership`, `sampler` | observations of the running system |
 //! | `supervisor`, `witness`, `storm`, `events` | daemons and containers on the hosts, and the injection of faults |
-//! | `order`, `system`, `daemon`, `schedule`, `actions`, `placement` | the description of a trial |
+//! | `order`, `refusal`, `system`, `schedule`, `actions`, `names`, `daemon`, `placement` | the description of a trial |
 //! | `images`, `runtime`, `containerd`, `pki`, `kubeconfig`, `grpc`, `logs` | programs and their formats |
 //! | `process`, `tether`, `ports`, `clock` | this machine |
 //!
@@ -38,6 +38,7 @@ mod kubeconfig;
 mod kubernetes;
 mod leadership;
 mod logs;
+mod names;
 mod order;
 mod outside;
 mod pki;
@@ -46,6 +47,7 @@ mod plan;
 mod ports;
 mod probes;
 mod process;
+mod refusal;
 mod runtime;
 mod sampler;
 mod schedule;
@@ -64,6 +66,7 @@ pub use kubeconfig::{KubeconfigError, client_config};
 pub use order::{Order, kinds, local_hosts};
 pub use plan::Plan;
 pub use process::{Error, Process, Program};
+pub use refusal::Refusal;
 pub use runtime::Runtime;
 pub use schedule::{SLOT_NS, schedule};
 pub use system::System;

@@ -4,8 +4,8 @@
 //! product --mark, lead, effect, container--> stderr --> lines --parse--> LogEntry { at, what }
 //! ```
 //!
-//! A process writes each line before it continues, so the log of a killed process is complete. The timestamps come from
-//! the host's wall clock, so the caller converts them.
+//! A thread of the process writes each line at once, so a kill loses only those of the last moment. The timestamps come
+//! from the host's wall clock, so the caller converts them.
 
 use serde::Deserialize;
 
@@ -114,7 +114,7 @@ pub(crate) fn wall_ns(text: &str) -> Option<u64> {
 
 /// Returns whether a line announces a panic.
 pub(crate) fn is_panic(line: &str) -> bool {
-    line.starts_with("thread '") && line.contains("panicked at ")
+    ["a task ", "thread '"].iter().any(|start| line.starts_with(start)) && line.contains("panicked at ")
 }
 
 #[cfg(test)]
@@ -170,6 +170,7 @@ mod tests {
     #[test]
     fn panics_are_recognised() {
         assert!(is_panic("thread 'main' (7) panicked at src/main.rs:1:1:"));
+        assert!(is_panic("a task panicked at src/main.rs:1:1:"));
         assert!(!is_panic(r#"{"message":"a pod panicked at noon"}"#));
     }
 }

@@ -7,6 +7,7 @@ use crate::actions::is_supported;
 use crate::clock::SECOND;
 use crate::placement::{LOCAL_SERVERS, Placement};
 use crate::process::name;
+use crate::refusal::{MEMORY_MEGABYTES, Refusal};
 use crate::runtime::Runtime;
 use crate::schedule;
 use crate::system::System;
@@ -38,6 +39,7 @@ pub struct Order {
     /// Planted bugs to switch on in Seaworthy's processes.
     pub mutants: Vec<String>,
     pub vantage: Vantage,
+    pub refusal: Option<Refusal>,
 }
 
 impl Order {
@@ -85,6 +87,7 @@ impl Order {
             schedule,
             mutants: Vec::new(),
             vantage: Vantage::Both,
+            refusal: None,
         }
         .with_kinds(&kinds())
     }
@@ -125,6 +128,18 @@ impl Order {
         self.kinds = vec![cell.row.kind, Kind::NodeKill];
         self.config.cluster = Some(Cluster { fast_failover: true, ..self.cluster() });
         self.schedule.faults.iter().all(|it| kinds().contains(&it.kind) && is_supported(&it.what)).then_some(self)
+    }
+
+    /// Takes the faults of a refusal. The logs may be incomplete, so the trial is judged from outside.
+    #[must_use]
+    pub fn with_refusal(mut self, refusal: Refusal) -> Self {
+        self.schedule = refusal.schedule(self.config.members, self.config.faults_ns);
+        self.kinds = self.schedule.faults.iter().map(|fault| fault.kind).collect();
+        self.kinds.dedup();
+        let mut cluster = self.cluster();
+        cluster.size.memory_megabytes = (refusal == Refusal::MemoryLimit).then_some(MEMORY_MEGABYTES);
+        self.config.cluster = Some(cluster);
+        Self { refusal: Some(refusal), ..self }.judged_from_outside()
     }
 
     fn hosts(&self) -> faults::Hosts {

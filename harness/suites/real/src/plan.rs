@@ -53,7 +53,13 @@ impl Plan {
         }
         let checked = hosts::check(&order.inventory, &needs)?;
         let lacks = |machine: usize, capability| checked.capabilities()[machine].lacks(capability).map(str::to_owned);
-        let (schedule, left_out) = select(order, &placement, &lacks);
+        let (schedule, left_out) = match order.refusal {
+            None => select(order, &placement, &lacks),
+            Some(_) if matches!(order.inventory, Inventory::Local(_)) => (order.schedule.clone(), BTreeMap::new()),
+            Some(_) => {
+                return Err(Error::Needs("--refusal needs namespaces; run it as root, with nftables".to_owned()));
+            }
+        };
         Ok(Self { schedule, left_out, placement, checked })
     }
 }

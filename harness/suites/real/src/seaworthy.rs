@@ -4,9 +4,10 @@ use crate::daemon::{Daemon, Installation, LeaderQuery, NodeRuntime, Role, server
 use crate::etcd::{self, Etcd};
 use crate::order::Order;
 use crate::process::{Error, name};
+use crate::refusal::Refusal;
 use crate::runtime::Runtime;
 use crate::supervisor::Supervisor;
-use crate::{containerd, logs, ports};
+use crate::{containerd, logs, names, ports};
 use client::ClientConfig;
 use faults::aim::Host::{Member, Node};
 use hosts::{Command, Host, Inventory, Needs, Victim};
@@ -56,8 +57,8 @@ pub(crate) fn needs(program: &Path, etcd: Option<&Path>) -> Result<Needs, Error>
     Ok(needs)
 }
 
-fn agent_dir(host: &Host) -> PathBuf {
-    host.dir().join("agent")
+fn agent_dir(order: &Order, host: &Host) -> PathBuf {
+    if order.refusal == Some(Refusal::FullNodeDisk) { host.disk().join("agent") } else { host.dir().join("agent") }
 }
 
 pub(crate) async fn start(
@@ -72,6 +73,10 @@ pub(crate) async fn start(
         Some(etcd) => Some(setup.start_etcd(etcd, supervisor).await?),
         None => None,
     };
+    for (member, host) in (0..).zip(&servers).filter(|_| order.refusal == Some(Refusal::SilentNameServer)) {
+        names::servers(host, Member(member), &name("s", member))?.into_iter().for_each(|it| supervisor.start(it));
+        setup.peers[member as usize] = format!("{}:{PEER_PORT}", names::of(host));
+    }
     let first = &servers[0];
     first.write(&first.dir().join(SERVER_CONFIG), b"")?;
     supervisor.start(setup.server(0, first));
@@ -93,7 +98,7 @@ pub(crate) async fn start(
     }
     let mut runtimes = Vec::new();
     for (node, host) in (0..).zip(&nodes).filter(|_| order.runtime == Runtime::Containerd) {
-        let config = containerd::config(&agent_dir(host), &name("n", node));
+        let config = containerd::config(&agent_dir(order, host), &name("n", node));
         let socket = async || containerd::socket(&host.read(&config).ok()??);
         let socket = supervisor.until("the configuration of containerd", socket).await?;
         runtimes.push(NodeRuntime { socket, victim: Victim::WithArgument(config) });
@@ -164,7 +169,14 @@ impl<'a> Setup<'a> {
     }
 
     fn command(&self, host: &Host, subcommand: &str, data_dir: &Path) -> Command {
-        let command = Command::new(&self.programs[host.name()]).env(mutants::BUG, self.order.mutants.join(","));
+        let program = &self.programs[host.name()];
+        let command = match self.order.cluster().size.memory_megabytes.filter(|_| subcommand == "server") {
+            Some(megabytes) => {
+                Command::new("prlimit").arg(format!("--data={}", u64::from(megabytes) << 20)).arg(program)
+            }
+            None => Command::new(program),
+        };
+        let command = command.env(mutants::BUG, self.order.mutants.join(","));
         command.args(logs::ARGUMENTS).args([subcommand, "--data-dir"]).arg(data_dir)
     }
 
@@ -184,7 +196,7 @@ impl<'a> Setup<'a> {
     /// Prepares a host for an agent. The agents' preferred servers are spread over all servers.
     fn agent(&self, node: u32, host: &Host) -> Result<Daemon, Error> {
         let own = name("n", node);
-        let mut command = self.command(host, "agent", &agent_dir(host));
+        let mut command = self.command(host, "agent", &agent_dir(self.order, host));
         command = command.args(["--node", &own, "--token-file"]).arg(host.dir().join(AGENT_TOKEN));
         for api in self.apis.iter().cycle().skip(node as usize).take(self.apis.len()) {
             command = command.args(["--server", api]);
@@ -194,7 +206,7 @@ impl<'a> Setup<'a> {
         }
         if self.order.runtime == Runtime::Containerd {
             // Containers outlive their agent.
-            host.on_close(&self.command(host, "reset", &agent_dir(host)))?;
+            host.on_close(&self.command(host, "reset", &agent_dir(self.order, host)))?;
             command = command.args(["--runtime", Runtime::Containerd.name(), "--pod-cidr", &self.pod_cidr]);
             command = command.arg("--root-dir").arg(host.dir().join("pods"));
             command = command.arg("--image-archive").arg(host.install(&self.order.images())?);

@@ -79,6 +79,10 @@ pub async fn run(order: &Order, plan: Plan) -> Result<Record, Error> {
 
     let clock = supervisor.begin(&runtimes)?;
     let observers = Observers::start(order.vantage, &admin, clock).await?;
+    // A small quota makes the servers compact within seconds.
+    if order.cluster().size.memory_megabytes.is_some() {
+        observers.api.until_watching().await;
+    }
     let leadership = Leadership::follow(&admin, store_leader, &schedule);
     let recorder = Recorder::new(move || clock.now_ns(), |_| {});
     let users = users(order, &recorder, admin.clone());

@@ -4,7 +4,7 @@ use campaign::Flags;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use faults::Kind;
-use real::Runtime;
+use real::{Refusal, Runtime};
 use reports::quoted;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -31,7 +31,7 @@ are listed as left out: partitions, loss, delay and full disks need root, and cl
 Each host ends its faults and processes by itself, even if this program is killed. See docs/testbed/real-trials.md.")]
 #[command(group = clap::ArgGroup::new("uses_hosts").args(["minutes", "clean"]))]
 #[command(group = clap::ArgGroup::new("store").args(["kills", "rate", "seconds"]).multiple(true)
-    .conflicts_with_all(["system", "hosts", "faults", "cell", "mutants", "dry_run", "clean", "keep"]))]
+    .conflicts_with_all(["system", "hosts", "faults", "cell", "refusal", "mutants", "dry_run", "clean", "keep"]))]
 pub struct Real {
     /// Test a whole orchestrator instead of a store, and inject faults for this many minutes
     #[arg(long, value_name = "M", conflicts_with_all = ["kills", "rate", "seconds"])]
@@ -67,6 +67,10 @@ pub struct Real {
     /// Inject the faults of the cell that --seed selects in the scenario `lasting-faults`, until the minutes are over
     #[arg(long, requires = "minutes", conflicts_with = "faults")]
     pub cell: bool,
+    /// Let the machines refuse this until the minutes are over, and restart processes meanwhile; needs root
+    #[arg(long, value_enum, requires = "minutes")]
+    #[arg(conflicts_with_all = ["faults", "cell", "hosts", "system", "etcd"])]
+    pub refusal: Option<Refusal>,
     /// Bugs to plant in `seaworthy`, or to switch on in a --program that has them
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', requires = "minutes")]
     pub mutants: Vec<String>,
@@ -115,6 +119,7 @@ impl Real {
             (*runtime != Runtime::Hollow).then(|| format!("--runtime {}", runtime.name())),
             (self.system == System::Kubernetes).then(|| "--system kubernetes".to_owned()),
             self.cell.then(|| "--cell".to_owned()),
+            self.refusal.and_then(|it| it.to_possible_value()).map(|it| format!("--refusal {}", it.get_name())),
             self.outside.then(|| "--outside".to_owned()),
             (!faults.is_empty()).then(|| format!("--faults {}", faults.join(","))),
             (!self.mutants.is_empty()).then(|| format!("--mutants {}", quoted(&self.mutants.join(",")))),

@@ -128,6 +128,9 @@ fn order(arguments: &Real, minutes: u32, directory: &Path) -> anyhow::Result<Ord
     if arguments.outside || arguments.etcd.is_some() || arguments.system == arguments::System::Kubernetes {
         order = order.judged_from_outside();
     }
+    if let Some(refusal) = arguments.refusal {
+        return Ok(order.with_refusal(refusal));
+    }
     if arguments.cell {
         let cell = faults::matrix::Cell::of(arguments.seed);
         let lacking = || format!("only the simulator has the fault {}; choose another --seed", cell.row.name());

@@ -113,6 +113,14 @@ impl Observer {
         Ok(Self { followers, tasks, seen, clock })
     }
 
+    /// Waits until each watch has been opened once. One that is opened after a compaction misses changes.
+    pub(crate) async fn until_watching(&self) {
+        rt::time::sleep(RETRY_INTERVAL).await;
+        for follower in &self.followers {
+            drop(follower.turn.lock().await);
+        }
+    }
+
     /// Returns whether a server showed a change within the last `ns` nanoseconds.
     pub(crate) fn is_active(&self, member: u32, ns: Ns) -> bool {
         rt::lock(&self.seen).heard_ns.get(&member).is_some_and(|at_ns| at_ns + ns >= self.clock.now_ns())
