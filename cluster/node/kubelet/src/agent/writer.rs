@@ -232,7 +232,8 @@ async fn write(client: &Client, mut base: Arc<Pod>, job: &Job) -> Outcome {
 async fn reread(client: &Client, pod: &Pod) -> Result<Option<Pod>, Error> {
     match client.get::<Pod>(pod.namespace(), pod.name()).await {
         Ok(found) => Ok((found.uid() == pod.uid()).then_some(found)),
-        Err(error) if error.is_not_found() => Ok(None),
+        // A node may not read the pods of other nodes.
+        Err(error) if error.is_not_found() || error.code() == 403 => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -270,6 +271,22 @@ async fn confirm(client: &Client, pod: Arc<Pod>) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use mockapi::{Api, Fault};
+
+    #[test]
+    fn a_pod_is_gone_once_a_pod_of_another_node_has_its_name() {
+        simulator::block_on(async {
+            let api = Api::start().await;
+            api.fault("PUT", Fault::Answer(409, -1));
+            api.fault("GET", Fault::Answer(403, -1));
+            let pod: Arc<Pod> = Arc::new(Pod { metadata: crate::agent::core::names("u", "a", "p"), ..Pod::default() });
+            let writer = Writer::new();
+            writer.put(1, &pod, PodStatus { phase: Some("Failed".to_owned()), ..PodStatus::default() }, false);
+            let (_, job) = writer.next(Duration::ZERO).unwrap();
+            assert!(matches!(write(&api.client(), pod, &job).await, Outcome::Gone));
+            assert_eq!(api.count("GET"), 1);
+        });
+    }
 
     #[test]
     fn only_a_pending_status_waits_and_newer_ones_do_not_prolong_that() {

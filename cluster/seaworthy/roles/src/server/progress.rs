@@ -68,9 +68,11 @@ impl Monitor {
     /// Acts on a check that does not complete. Never returns.
     async fn while_late(&self, step: &Live<CheckStep>, slow_until: &mut Instant) {
         for ticks in 1_u64.. {
+            // A check that has waited for an election shows nothing about this server's speed.
+            let was_ready = self.store.unready().is_none();
             sleep(TICK).await;
             self.report(true);
-            if ticks + 1 >= STALL_TICKS && self.store.unready().is_none() {
+            if ticks + 1 >= STALL_TICKS && was_ready && self.store.unready().is_none() {
                 *slow_until = Instant::now() + SLOW_TTL;
             }
             if ticks >= STALL_TICKS {
