@@ -144,8 +144,9 @@ impl FaultAction {
 
     /// Returns whether the action is over as soon as it has begun.
     pub fn happens_once(&self) -> bool {
+        use ContainerFault::{Crash, OutOfMemory, SandboxCrash};
         matches!(self, Self::Reset { .. } | Self::ClockJump { .. } | Self::Flush { .. })
-            || matches!(self, Self::Containers { fault: ContainerFault::Crash | ContainerFault::OutOfMemory, .. })
+            || matches!(self, Self::Containers { fault: Crash | OutOfMemory | SandboxCrash, .. })
     }
 
     /// Returns the error of a clock on which the action has been for `lasted_ns`. Only an offset ends with its fault.

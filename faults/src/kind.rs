@@ -267,10 +267,13 @@ kinds! {
     /// Turns off all nodes of a zone, as a power cut in a data centre does.
     ZoneLost = 26: "zone-lost", Host, Nodes, OnlyA, Never, false, [Power],
         Draw::zone_lost, FaultAction::PowerLoss { .. },
-    /// Ends running containers once, with an error or as out of memory, as a bug in an application does.
+    /// Ends running containers or their pods' sandboxes once, as a bug or a lack of memory does.
     ContainerCrash = 27: "container-crash", Container, Nodes, OnlyA, Never, false, [Containers],
         Draw::container_crash,
-        FaultAction::Containers { fault: ContainerFault::Crash | ContainerFault::OutOfMemory, .. },
+        FaultAction::Containers {
+            fault: ContainerFault::Crash | ContainerFault::OutOfMemory | ContainerFault::SandboxCrash,
+            ..
+        },
     /// Lets containers hang, fail their probes or flap, as an application without its database does.
     ContainerSick = 28: "container-sick", Container, Nodes, OnlyA, Never, false, [ContainerHealth],
         Draw::container_sick,

@@ -265,6 +265,8 @@ pub enum ContainerFault {
     Crash,
     /// All of them are OOM-killed once, immediately.
     OutOfMemory,
+    /// The sandboxes of their pods exit once, immediately, while they keep running.
+    SandboxCrash,
     /// They accept connections but never respond, until the fault is healed.
     Hang,
     /// They fail all probes until the fault is healed.

@@ -83,7 +83,7 @@ impl Draw {
     }
 
     pub(crate) fn container_crash(&mut self) {
-        self.containers(&[ContainerFault::Crash, ContainerFault::OutOfMemory]);
+        self.containers(&[ContainerFault::Crash, ContainerFault::OutOfMemory, ContainerFault::SandboxCrash]);
     }
 
     pub(crate) fn container_sick(&mut self) {

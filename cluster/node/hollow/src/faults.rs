@@ -22,6 +22,8 @@ struct Inner {
     running: BTreeMap<Target, Running>,
     lasting: BTreeMap<Target, LastingFaults>,
     shots: BTreeMap<Target, ImmediateFault>,
+    /// UIDs of the pods whose sandboxes are to die.
+    dying_sandboxes: BTreeSet<String>,
     /// Name prefixes of the images that cannot be pulled.
     pulls: BTreeSet<String>,
     /// True while there is no registry to pull from.
@@ -68,6 +70,8 @@ pub enum Fault {
     Crash(i32),
     /// The container exits now with code 137 and the reason `OOMKilled`.
     OutOfMemory,
+    /// The process that holds the pod's sandbox exits now. The container keeps running, and keeps its address.
+    SandboxCrash,
     /// The container accepts connections but never responds, until cleared.
     Hang,
     /// The container returns 503 on `/healthz` and `/readyz`, until cleared.
@@ -113,7 +117,8 @@ impl HollowFaults {
             match fault {
                 Fault::Crash(code) if runs => drop(inner.shots.insert(target.clone(), shot(code))),
                 Fault::OutOfMemory if runs => drop(inner.shots.insert(target.clone(), ImmediateFault::OutOfMemory)),
-                Fault::Crash(_) | Fault::OutOfMemory => {}
+                Fault::SandboxCrash if runs => drop(inner.dying_sandboxes.insert(target.pod_uid.clone())),
+                Fault::Crash(_) | Fault::OutOfMemory | Fault::SandboxCrash => {}
                 Fault::Hang => inner.lasting.entry(target.clone()).or_default().hang = true,
                 Fault::Unready => inner.lasting.entry(target.clone()).or_default().unready = true,
                 Fault::Slow(by) => inner.lasting.entry(target.clone()).or_default().slow = Some(by),
@@ -183,6 +188,7 @@ impl HollowFaults {
         let mut inner = self.lock();
         inner.running.clear();
         inner.shots.clear();
+        inner.dying_sandboxes.clear();
     }
 
     pub(crate) fn has_registry(&self) -> bool {
@@ -218,6 +224,10 @@ impl HollowFaults {
 
     pub(crate) fn take_immediate_fault(&self, target: &Target) -> Option<ImmediateFault> {
         self.lock().shots.remove(target)
+    }
+
+    pub(crate) fn take_dying_sandboxes(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.lock().dying_sandboxes)
     }
 
     pub(crate) fn changed(&self) -> tokio::sync::futures::Notified<'_> {

@@ -167,7 +167,7 @@ struct Inner {
     down_since: Option<rt::time::Instant>,
     /// True if `trouble` has changed and the agent has not been notified yet.
     has_trouble_changed: bool,
-    /// The task that runs [`HollowState::recover`].
+    /// The task that runs [`HollowState::recover`] and [`HollowState::crash_sandboxes`].
     recovery: Option<AbortOnDrop<()>>,
     /// The range of pod addresses, once known.
     cidr: Option<PodCidr>,
@@ -222,7 +222,10 @@ impl Hollow {
             if !is_saved {
                 hollow.0.durable().await.map_err(|error| io::Error::other(error.to_string()))?;
             }
-            let recovery = rt::task::spawn("hollow-recovery", Arc::clone(&hollow.0).recover());
+            let shared = Arc::clone(&hollow.0);
+            let recovery = rt::task::spawn("hollow-recovery", async move {
+                tokio::join!(shared.recover(), shared.crash_sandboxes());
+            });
             hollow.0.lock().recovery = Some(recovery.abort_on_drop());
             hollow.0.remove_cgroups_of_ended().await;
             hollow.resume_containers();
@@ -327,12 +330,30 @@ impl HollowState {
 
     /// Retries writing the state after each failure. A node with this problem gets no pods, so nothing else might write
     /// it.
-    async fn recover(self: Arc<Self>) {
+    async fn recover(&self) {
         loop {
             self.unsaved.notified().await;
             rt::time::sleep(SAVE_BACKOFF.1).await;
             // A failure notifies this task again.
             drop(self.durable().await);
+        }
+    }
+
+    /// Carries out each [`Fault::SandboxCrash`].
+    async fn crash_sandboxes(&self) {
+        loop {
+            let faulted = self.faults.changed();
+            let pods = self.faults.take_dying_sandboxes();
+            if !pods.is_empty() {
+                self.change(|inner| {
+                    let hit = inner.state.sandboxes.values_mut().filter(|it| pods.contains(&it.config.pod_uid));
+                    hit.for_each(|sandbox| sandbox.has_crashed = true);
+                });
+                // After a failure, `recover` writes the state.
+                drop(self.durable().await);
+                pods.iter().for_each(|pod_uid| self.notify_changed(pod_uid));
+            }
+            faulted.await;
         }
     }
 
@@ -394,7 +415,8 @@ impl HollowState {
             add_address(ip).map_err(|error| RuntimeError::Network(format!("{ip}: {error}")))?;
         }
         let id = self.new_id();
-        self.change(|inner| inner.state.sandboxes.insert(id.clone(), SandboxRecord { config: spec, ready: true }));
+        let sandbox = SandboxRecord { config: spec, ready: true, has_crashed: false };
+        self.change(|inner| inner.state.sandboxes.insert(id.clone(), sandbox));
         if let Err(error) = self.durable().await {
             self.change(|inner| inner.state.sandboxes.remove(&id));
             if !host_network {
@@ -450,7 +472,7 @@ impl HollowState {
     async fn create(&self, config: &ContainerConfig, around: &SandboxConfig) -> Result<String, RuntimeError> {
         let id = self.new_id();
         self.change(|inner| {
-            let Some(sandbox) = inner.state.sandboxes.get(&config.sandbox_id).filter(|sandbox| sandbox.ready) else {
+            let Some(sandbox) = inner.state.sandboxes.get(&config.sandbox_id).filter(|sandbox| sandbox.runs()) else {
                 return Err(RuntimeError::NotFound(format!("sandbox {}", config.sandbox_id)));
             };
             let mut spec = ContainerSpec::new(config, sandbox.config.ip, Cgroup::of(config, around));

@@ -25,7 +25,17 @@ pub(crate) struct State {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct SandboxRecord {
     pub(crate) config: SandboxSpec,
+    /// True until it is stopped, which frees its address.
     pub(crate) ready: bool,
+    /// True if its process has exited, so that it takes no more containers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_crashed: bool,
+}
+
+impl SandboxRecord {
+    pub(crate) fn runs(&self) -> bool {
+        self.ready && !self.has_crashed
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -177,7 +187,7 @@ fn shown_sandbox(id: &str, sandbox: &SandboxRecord) -> Sandbox {
         pod: PodId { uid: pod_uid, namespace, name },
         attempt,
         ips: if host_network { Vec::new() } else { vec![ip] },
-        ready: sandbox.ready,
+        ready: sandbox.runs(),
     }
 }
 

@@ -78,6 +78,7 @@ pub(super) fn modes(kind: Kind) -> Vec<(&'static str, FaultAction)> {
         ("read-errors", disk(DiskFault::ReadErrors(1000))),
         ("crash", containers(ContainerFault::Crash)),
         ("out-of-memory", containers(ContainerFault::OutOfMemory)),
+        ("sandbox", containers(ContainerFault::SandboxCrash)),
         ("hang", containers(ContainerFault::Hang)),
         ("unready", containers(ContainerFault::Unready)),
         ("flap", containers(ContainerFault::Flap)),

@@ -30,6 +30,8 @@ pub(crate) enum Action {
     Crash(Host),
     /// Makes a node's containers run out of memory.
     OutOfMemory(Host),
+    /// Makes a node's sandboxes crash.
+    CrashSandboxes(Host),
     /// Announces a shutdown to a node's agent.
     Shutdown(Host),
     /// Resets a host's connections to the store members.
@@ -186,6 +188,9 @@ fn host_actions(host: Host, was: HostTrouble, is: HostTrouble, actions: &mut Vec
     }
     if is.starved > was.starved {
         actions.push(Action::OutOfMemory(host));
+    }
+    if is.sandbox_crashes > was.sandbox_crashes {
+        actions.push(Action::CrashSandboxes(host));
     }
     if is.shutdowns > was.shutdowns {
         actions.push(Action::Shutdown(host));

@@ -50,6 +50,9 @@ impl Wanted {
             FaultAction::Containers { fault: ContainerFault::OutOfMemory, .. } => {
                 hosts.for_each(|host| self.host(host).starved += 1);
             }
+            FaultAction::Containers { fault: ContainerFault::SandboxCrash, .. } => {
+                hosts.for_each(|host| self.host(host).sandbox_crashes += 1);
+            }
             FaultAction::Containers { target, fault } => hosts.for_each(|host| {
                 self.host(host).containers.add(*fault);
                 self.host(host).containers.selective += u32::from(matches!(target, Target::Pods(_)));

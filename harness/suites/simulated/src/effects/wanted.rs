@@ -65,6 +65,8 @@ pub(super) struct HostTrouble {
     pub(super) crashes: u32,
     /// Number of faults that made its containers run out of memory.
     pub(super) starved: u32,
+    /// Number of faults that made its sandboxes crash.
+    pub(super) sandbox_crashes: u32,
     /// Number of faults that announced a shutdown.
     pub(super) shutdowns: u32,
     /// Number of times that the active faults have reset its connections to the store members.
@@ -144,6 +146,7 @@ impl Default for HostTrouble {
             lost: 0,
             crashes: 0,
             starved: 0,
+            sandbox_crashes: 0,
             shutdowns: 0,
             resets: 0,
             expired_ns: None,
@@ -203,7 +206,7 @@ impl LinkTrouble {
 impl ContainerTrouble {
     pub(super) fn add(&mut self, fault: ContainerFault) {
         match fault {
-            ContainerFault::Crash | ContainerFault::OutOfMemory => {}
+            ContainerFault::Crash | ContainerFault::OutOfMemory | ContainerFault::SandboxCrash => {}
             ContainerFault::NoPulls => self.no_pulls = true,
             ContainerFault::RuntimeDown => self.runtime_down = true,
             ContainerFault::RuntimeMute => self.runtime_mute = true,

@@ -383,6 +383,7 @@ impl Stage {
             Action::Shutdown(host) => host.node().into_iter().for_each(|node| self.nodes.announce_shutdown(node)),
             Action::Crash(host) => self.end_containers(host, Fault::Crash(1)),
             Action::OutOfMemory(host) => self.end_containers(host, Fault::OutOfMemory),
+            Action::CrashSandboxes(host) => self.end_containers(host, Fault::SandboxCrash),
             Action::Reset(host) => {
                 self.members
                     .iter()

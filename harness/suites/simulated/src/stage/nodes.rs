@@ -192,6 +192,7 @@ fn causes(scheduled: ContainerFault, injected: Fault) -> bool {
     match injected {
         Fault::Crash(_) => scheduled == ContainerFault::Crash,
         Fault::OutOfMemory => scheduled == ContainerFault::OutOfMemory,
+        Fault::SandboxCrash => scheduled == ContainerFault::SandboxCrash,
         Fault::Hang => scheduled == ContainerFault::Hang,
         Fault::Unready => scheduled == ContainerFault::Unready,
         Fault::Slow(_) => matches!(scheduled, ContainerFault::Slow(_)),
