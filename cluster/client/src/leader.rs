@@ -30,7 +30,7 @@ use crate::election::{
 use crate::error::Error;
 use crate::fence::{Fence, LeaderDeadline};
 use crate::informer::Informers;
-use crate::watchdog::Watchdog;
+use crate::watchdog::{Stall, Watchdog};
 use crate::wire::revision_of;
 use api::ObjectExt;
 use api::coordination::v1::Lease;
@@ -101,6 +101,8 @@ pub struct Takeover {
     pub timing: LeaseTiming,
     /// The [identities](LeaseConfig::identity) of the hosts that have stopped responding.
     pub silent_hosts: BTreeSet<String>,
+    /// True if this host alone is far from the others. Each write of its leader then takes long, so that leader resigns.
+    pub is_far: bool,
 }
 
 impl LeaseConfig {
@@ -299,7 +301,7 @@ impl Elector {
 
     /// Applies the current state of the [`Takeover`].
     fn refresh(&mut self) {
-        if let Some(Takeover { timing, mut silent_hosts }) = self.config.takeover.as_ref().map(Live::get) {
+        if let Some(Takeover { timing, mut silent_hosts, .. }) = self.config.takeover.as_ref().map(Live::get) {
             silent_hosts.extend(self.host.clone());
             (self.config.timing, self.observed.gone_hosts) = (timing, silent_hosts);
         }
@@ -360,7 +362,7 @@ impl Elector {
             if let Some(watchdog) = held.client.watchdog().filter(|_| checked.elapsed() >= resignation::CHECK_INTERVAL)
             {
                 checked = Instant::now();
-                let stall = watchdog.check();
+                let stall = watchdog.check().or_else(|| self.slow_network());
                 if checks.must_resign(stall.as_ref().map_or(0, |it| it.missed), &mut held.lease) {
                     sometimes!("a stalled leader resigns");
                     let stalled = stall.map(|it| it.name);
@@ -397,6 +399,12 @@ impl Elector {
                 }
             }
         }
+    }
+
+    /// Returns a late check while this host is far from the others.
+    fn slow_network(&self) -> Option<Stall> {
+        let is_far = self.config.takeover.as_ref()?.get().is_far;
+        is_far.then(|| Stall { name: "the network to the other servers".to_owned(), missed: 1 })
     }
 
     /// Renews the lease once, with as many attempts as needed. Returns the start time of the successful attempt.

@@ -43,6 +43,9 @@ pub struct Pace {
     /// Number of its checks. It stands still with the server's timers.
     #[serde(default)]
     pub checks: u64,
+    /// True if all other servers respond to it slowly.
+    #[serde(default)]
+    pub far: bool,
 }
 
 /// The state of a server's checks.
@@ -145,7 +148,12 @@ impl Core {
     /// Sets the report to other servers.
     pub fn set_pace(&self, member: u64, slow: bool) {
         let mut pace = lock(&self.progress.pace);
-        *pace = Pace { member, slow, checks: pace.checks + 1 };
+        *pace = Pace { member, slow, checks: pace.checks + 1, ..*pace };
+    }
+
+    /// Sets [`Pace::far`].
+    pub fn set_far(&self, far: bool) {
+        lock(&self.progress.pace).far = far;
     }
 
     /// Withdraws the server for a reason, or returns it to service. A withdrawn server fails `/readyz`, sends no

@@ -33,6 +33,8 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Time that a graceful shutdown waits for requests in progress: somewhat more than the store takes for one.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(6);
 
+type MakeExtension = Box<dyn FnOnce(&Arc<Core>) -> Option<Arc<dyn Extension>> + Send>;
+
 /// A running API server. Dropping it stops it at once.
 pub struct ApiServer {
     core: Arc<Core>,
@@ -83,6 +85,21 @@ impl ApiServer {
         authenticator: Arc<dyn Authenticator>,
         authorizer: Arc<dyn Authorizer>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Self::start_extended(config, store, authenticator, authorizer, Box::new(|_| None))
+    }
+
+    /// Starts a server that also has a handler for paths that the API does not know. `extension` is called before the
+    /// first request is accepted.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_extended(
+        config: Config,
+        store: Arc<dyn Store>,
+        authenticator: Arc<dyn Authenticator>,
+        authorizer: Arc<dyn Authorizer>,
+        extension: MakeExtension,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             if let Some(file) = config.audit.as_ref().and_then(|audit| audit.file.as_ref()) {
                 file.prepare().await.map_err(|error| StartError::AuditLog { path: file.path.clone(), error })?;
@@ -100,6 +117,9 @@ impl ApiServer {
                 None => None,
             };
             let core = Arc::new(Core::new(config, store, authenticator, authorizer));
+            if let Some(extension) = extension(&core) {
+                core.extension.get_or_init(|| extension);
+            }
             let closing = Arc::new(Closing::default());
             let mut tasks = background(&core);
             let front = Listener { core: Arc::clone(&core), closing: Arc::clone(&closing), started: Instant::now() };
@@ -162,7 +182,7 @@ impl ApiServer {
         self.core.counters.total()
     }
 
-    /// Sets the handler for paths that the API does not know. Only the first call has an effect.
+    /// Sets the handler for paths that the API does not know, unless it has one. Earlier requests get 404.
     pub fn extend(&self, extension: Arc<dyn Extension>) {
         let _ = self.core.extension.set(extension);
     }

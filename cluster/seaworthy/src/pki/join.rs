@@ -466,14 +466,7 @@ impl Caller {
     /// Sends one request to a path below [`JOIN`].
     pub(crate) async fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, JoinError> {
         let body = serde_json::to_vec(body).expect("texts have a form in JSON");
-        let path = format!("{JOIN}{path}");
-        let send = || self.client.request(Method::POST, &path, JSON, body.clone().into());
-        let mut answer = send().await;
-        // A server that starts accepts requests a moment before it has added these endpoints.
-        if answer.as_ref().is_ok_and(|it| it.code == 404) {
-            sleep(RETRY_DELAY).await;
-            answer = send().await;
-        }
+        let answer = self.client.request(Method::POST, &format!("{JOIN}{path}"), JSON, body.into()).await;
         let error = match answer.and_then(client::Response::success) {
             Ok(body) => return serde_json::from_slice(&body).map_err(|it| JoinError::NotUnderstood(it.to_string())),
             Err(error) => error,

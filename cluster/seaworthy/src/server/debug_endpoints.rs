@@ -179,9 +179,9 @@ impl DebugEndpoints {
     /// Lets a control plane serve these endpoints.
     pub(crate) fn add_to(control: &mut ControlConfig, store: StoreHandle, areas: Areas) {
         let encryption = control.api.encryption.clone();
-        control.endpoints = Some(Arc::new(move |api, components| {
+        control.endpoints = Some(Arc::new(move |core, components| {
             let (store, areas, encryption) = (store.clone(), areas.clone(), encryption.clone());
-            Arc::new(Self { store, components, api: Arc::downgrade(api.core()), areas, encryption })
+            Arc::new(Self { store, components, api: Arc::downgrade(core), areas, encryption })
         }));
     }
 

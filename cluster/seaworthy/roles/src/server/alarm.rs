@@ -12,12 +12,13 @@ use super::store_handle::StoreHandle;
 use api::ObjectExt;
 use api::coordination::v1::Lease;
 use api::core::v1::{Node, NodeCondition};
-use apiserver::Pace;
+use apiserver::{Core, Pace};
 use client::{Caches, Client, ClientConfig};
 use remedy::Remedy;
 use rt::Live;
 use rt::time::Instant;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 use store::server::{Health, MemberAddress};
 use telemetry::{Attempts, Failures};
@@ -42,6 +43,9 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 /// The task that looks for faults.
 #[derive(Clone)]
 pub(crate) struct Alarm {
+    pub(crate) core: Arc<Core>,
+    /// Receives whether the other servers are better places for a leader than this one.
+    pub(crate) is_far: Live<bool>,
     pub(crate) failures: Failures,
     pub(crate) store: StoreHandle,
     pub(crate) stall: Live<Option<String>>,
@@ -60,6 +64,14 @@ struct Peer {
     flaws: VecDeque<Option<String>>,
     service: Attempts,
     link: Attempts,
+}
+
+/// The result of asking another server for its pace.
+struct Probe {
+    flaw: Option<String>,
+    is_slow: bool,
+    /// The server's [`Pace::far`].
+    is_far: bool,
 }
 
 impl Alarm {
@@ -139,18 +151,25 @@ impl Alarm {
     async fn check_peers(&self, peers: &mut BTreeMap<u64, Peer>, health: &Health) {
         let roster = self.store.roster();
         let own = roster.members.get(&self.store.member()).filter(|_| roster.is_agreed());
-        let probe = |peer: &Peer| rt::task::spawn("pace", flaw(peer.client.clone(), peer.pace.clone())).abort_on_drop();
-        let probes: Vec<_> = peers.values().map(probe).collect();
-        for ((id, peer), probe) in peers.iter_mut().zip(probes) {
+        let start =
+            |peer: &Peer| rt::task::spawn("pace", probe(peer.client.clone(), peer.pace.clone())).abort_on_drop();
+        let tasks: Vec<_> = peers.values().map(start).collect();
+        let mut probes = Vec::new();
+        for ((id, peer), task) in peers.iter_mut().zip(tasks) {
             let name = &peer.address.name;
             let deaf = own.filter(|_| health.silences.get(id) >= Some(&LINK_TIMEOUT));
             let advice = deaf.map(|own| format!("check that it runs, and can send to {}", own.address.peer));
             peer.link.record_for(name, advice);
             let is_full = health.members.get(id).is_some_and(|member| member.disk_full);
-            peer.flaws.push_back(is_full.then(|| "its disk is full".to_owned()).or(probe.await.ok().flatten()));
+            let probe = task.await.ok();
+            let flaw = probe.as_ref().and_then(|it| it.flaw.clone());
+            probes.extend(probe);
+            peer.flaws.push_back(is_full.then(|| "its disk is full".to_owned()).or(flaw));
             peer.flaws.drain(..peer.flaws.len().saturating_sub(JUDGED_ROUNDS));
             peer.service.record_for(name, lasting_flaw(peer.flaws.make_contiguous()));
         }
+        self.core.set_far(are_all_slow(&probes));
+        self.is_far.set(!self.store.leads() && is_only_far_server(&probes));
     }
 }
 
@@ -198,19 +217,29 @@ fn lease(store: &StoreHandle, component: &str) -> Option<Lease> {
 }
 
 /// Asks a server for its pace, and keeps that in `last`.
-async fn flaw(client: Client, last: Live<Option<Pace>>) -> Option<String> {
+async fn probe(client: Client, last: Live<Option<Pace>>) -> Probe {
     let began = Instant::now();
     let pace = ask_pace(&client).await;
+    let is_slow = began.elapsed() >= SLOW;
     let before = last.get();
     last.set(pace.clone().ok().flatten());
     let flaw = match pace {
-        Err(error) => format!("its API does not respond ({error})"),
-        Ok(Some(pace)) if pace.slow => "it makes no progress, or too little".to_owned(),
-        Ok(pace @ Some(_)) if pace == before => "its timers stand still".to_owned(),
-        Ok(_) if began.elapsed() >= SLOW => format!("its API takes over {SLOW:?} to respond"),
-        Ok(_) => return None,
+        Err(error) => Some(format!("its API does not respond ({error})")),
+        Ok(Some(pace)) if pace.slow => Some("it makes no progress, or too little".to_owned()),
+        Ok(pace @ Some(_)) if pace == before => Some("its timers stand still".to_owned()),
+        Ok(_) => is_slow.then(|| format!("its API takes over {SLOW:?} to respond")),
     };
-    Some(format!("{flaw}; check its log, load, disk and network"))
+    let flaw = flaw.map(|flaw| format!("{flaw}; check its log, load, disk and network"));
+    Probe { flaw, is_slow, is_far: last.get().is_some_and(|it| it.far) }
+}
+
+fn are_all_slow(probes: &[Probe]) -> bool {
+    !probes.is_empty() && probes.iter().all(|it| it.is_slow)
+}
+
+/// Returns whether all other servers respond slowly, and none of them says the same about its own peers.
+fn is_only_far_server(probes: &[Probe]) -> bool {
+    are_all_slow(probes) && !probes.iter().any(|it| it.is_far)
 }
 
 /// Returns the last flaw if most rounds have had one, unless they were a single outage that is over.
@@ -223,6 +252,17 @@ fn lasting_flaw(rounds: &[Option<String>]) -> Option<&String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_is_far_only_if_the_others_are_close_together() {
+        // Each peer is `q`uick, `s`low, or slow and `f`ar from its own peers.
+        let is_far = |peers: &str| {
+            let probe = |state| Probe { flaw: None, is_slow: state != 'q', is_far: state == 'f' };
+            is_only_far_server(&Vec::from_iter(peers.chars().map(probe)))
+        };
+        assert!(["ss", "ssss"].into_iter().all(is_far));
+        assert!(!["", "qs", "sf", "ff"].into_iter().any(is_far));
+    }
 
     #[test]
     fn a_server_that_flaps_stays_reported_and_one_that_is_back_does_not() {

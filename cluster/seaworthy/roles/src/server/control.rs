@@ -8,7 +8,7 @@ use crate::server::server_list;
 use crate::server::store_handle::StoreHandle;
 use api::ObjectExt;
 use apiserver::{
-    AllowAll, ApiServer, Attributes, Authenticator, Authorizer, ClusterAuthorizer, Extension, StartError, Store,
+    AllowAll, ApiServer, Attributes, Authenticator, Authorizer, ClusterAuthorizer, Core, Extension, StartError, Store,
     TokenConfig, User,
 };
 use client::audit::Overlooked;
@@ -54,7 +54,7 @@ pub struct ControlConfig {
     pub cloud: Option<cloudcontrol::Config>,
     /// How clients authenticate.
     pub access: Access,
-    /// Additional paths that the API server serves, starting before the controllers do.
+    /// Additional paths that the API server serves.
     pub endpoints: Option<Arc<Endpoints>>,
     /// Returns the store as the API server sees it, given that of this process. For trials, in which this view may lag.
     pub view: Arc<dyn Fn(StoreHandle) -> Arc<dyn Store> + Send + Sync>,
@@ -66,8 +66,8 @@ pub struct ControlConfig {
     pub stall: rt::Live<Option<String>>,
 }
 
-/// A function that creates the handler for additional paths, once the API server is running.
-pub type Endpoints = dyn Fn(&ApiServer, Components) -> Arc<dyn Extension> + Send + Sync;
+/// A function that creates the handler for additional paths.
+pub type Endpoints = dyn Fn(&Arc<Core>, Components) -> Arc<dyn Extension> + Send + Sync;
 
 /// How clients of the API server authenticate, including its own components.
 #[derive(Clone)]
@@ -194,7 +194,9 @@ impl Control {
         let servers = Servers::pinned_with(config.api_servers.clone(), &config.api.failures);
         let publishing = server_list::publish(store.clone(), &config, servers.clone());
         let takeover = rt::Live::default();
+        let is_far = rt::Live::default();
         let follower = failover::Follower {
+            is_far: is_far.clone(),
             store: store.clone(),
             nodes: config.controllers.nodes.clone(),
             tolerations: config.api.default_tolerations.clone(),
@@ -208,8 +210,6 @@ impl Control {
         let authorizer = Arc::new(ClusterAuthorizer::new(store.shared()));
         let asked = Arc::clone(&authorizer);
         let view = (config.view)(store.clone());
-        let api = ApiServer::start(config.api.clone(), view, authenticator, authorizer).await?;
-
         let mut driver = DriverConfig::new(fenced_lease(CONTROLLERS), &config.name);
         let mut scheduler_config = SchedulerConfig::new(&config.name, &config.name);
         let metrics = match config.access {
@@ -218,9 +218,10 @@ impl Control {
         };
         let components =
             Components { controllers: driver.view.clone(), scheduler: scheduler_config.handle.clone(), metrics };
-        if let Some(endpoints) = &config.endpoints {
-            api.extend(endpoints(&api, components.clone()));
-        }
+        let endpoints = config.endpoints.clone();
+        let observed = components.clone();
+        let extension = Box::new(move |core: &Arc<Core>| endpoints.map(|endpoints| endpoints(core, observed)));
+        let api = ApiServer::start_extended(config.api.clone(), view, authenticator, authorizer, extension).await?;
 
         if config.sole {
             api.bootstrapped().await;
@@ -255,6 +256,8 @@ impl Control {
         let cloud = Arc::default();
         let managing = crate::server::cloud_controllers::start(&config, store.clone(), &servers, Arc::clone(&cloud));
         let alarm = Alarm {
+            core: Arc::clone(api.core()),
+            is_far,
             failures: config.api.failures.clone(),
             store: store.clone(),
             stall: config.stall.clone(),

@@ -190,6 +190,8 @@ pub(crate) struct Follower {
     pub(crate) nodes: Live<nodelifecycle::Config>,
     pub(crate) tolerations: Live<DefaultTolerations>,
     pub(crate) takeover: Live<Takeover>,
+    /// The source of [`Takeover::is_far`].
+    pub(crate) is_far: Live<bool>,
     /// Restarts the controllers, whose timers depend on `nodes`.
     pub(crate) reload: Live<()>,
 }
@@ -222,9 +224,10 @@ impl Follower {
                 Err(error) => tracing::warn!(error, "cannot use the cluster's failover settings; upgrade this server"),
             }
         }
-        let (before, silent_hosts) = (self.takeover.get(), self.store.silent_servers());
-        if before.silent_hosts != silent_hosts {
-            self.takeover.set(Takeover { silent_hosts, ..before });
+        let before = self.takeover.get();
+        let takeover = Takeover { silent_hosts: self.store.silent_servers(), is_far: self.is_far.get(), ..before };
+        if takeover != before {
+            self.takeover.set(takeover);
         }
     }
 

@@ -146,7 +146,8 @@ mod tests {
     /// Decides for a server whose peers are `w`orking, `s`low or `u`nreachable.
     fn withdraws(peers: &str) -> bool {
         let heard = (2..).zip(peers.chars()).filter(|(_, state)| *state != 'u');
-        let paces: Vec<Pace> = heard.map(|(member, state)| Pace { member, slow: state == 's', checks: 0 }).collect();
+        let paces: Vec<Pace> =
+            heard.map(|(member, state)| Pace { member, slow: state == 's', ..Pace::default() }).collect();
         must_withdraw(1, &paces, peers.len() + 1)
     }
 
