@@ -1,6 +1,6 @@
 //! The flags of the audit log, with the names and the defaults of `kube-apiserver`.
 
-use crate::cli::args::config_file::{ServerFile, Setting, Source};
+use crate::cli::args::config_file::{File, Setting};
 use apiserver::{AuditConfig, AuditFile, AuditFormat, AuditMode, AuditPolicy};
 use clap::Args;
 use std::time::Duration;
@@ -45,18 +45,17 @@ impl AuditArgs {
     /// Returns a one-sentence message if a setting is invalid.
     pub fn config(
         self,
-        file: &mut ServerFile,
-        source: &Source,
+        file: &mut File<'_>,
         read: impl Fn(&str) -> Result<String, String>,
     ) -> Result<Option<AuditConfig>, String> {
-        let policy = Setting::of(self.audit_policy_file, file.audit_policy_file.take(), source);
-        let path = Setting::of(self.audit_log_path, file.audit_log_path.take(), source);
-        let size = Setting::of(self.audit_log_maxsize, file.audit_log_maxsize.take(), source);
-        let backups = Setting::of(self.audit_log_maxbackup, file.audit_log_maxbackup.take(), source);
-        let days = Setting::of(self.audit_log_maxage, file.audit_log_maxage.take(), source);
-        let compress = Setting::of(self.audit_log_compress, file.audit_log_compress.take(), source);
-        let format = Setting::of(self.audit_log_format, file.audit_log_format.take(), source);
-        let mode = Setting::of(self.audit_log_mode, file.audit_log_mode.take(), source);
+        let policy = file.one(self.audit_policy_file, "audit-policy-file");
+        let path = file.one(self.audit_log_path, "audit-log-path");
+        let size = file.one(self.audit_log_maxsize, "audit-log-maxsize");
+        let backups = file.one(self.audit_log_maxbackup, "audit-log-maxbackup");
+        let days = file.one(self.audit_log_maxage, "audit-log-maxage");
+        let compress = file.one(self.audit_log_compress, "audit-log-compress");
+        let format = file.one(self.audit_log_format, "audit-log-format");
+        let mode = file.one(self.audit_log_mode, "audit-log-mode");
         if [&policy, &path, &size, &backups, &days, &compress, &format, &mode].iter().all(|it| it.is_none()) {
             return Ok(None);
         }
@@ -107,13 +106,14 @@ fn choice<T: Copy + Default>(setting: Option<Setting<'_>>, name: &str, choices: 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::args::config_file::Source;
 
     const REQUIRED_SETTINGS: &str = "audit-policy-file = 'p'\naudit-log-path = '/a'\n";
 
     fn config(text: &str) -> Result<Option<AuditConfig>, String> {
         let source = Source { path: "s.toml".to_owned(), text: text.to_owned() };
         let policy = "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: None}]}";
-        AuditArgs::default().config(&mut source.parse()?, &source, |_| Ok(policy.to_owned()))
+        AuditArgs::default().config(&mut source.parse::<AuditArgs>()?, |_| Ok(policy.to_owned()))
     }
 
     #[test]

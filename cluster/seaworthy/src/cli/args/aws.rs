@@ -1,13 +1,12 @@
 //! `--cloud aws` and its settings.
 
 use crate::agent::aws::NodeSettings;
-use crate::cli::args::config_file::{AgentFile, ServerFile, Setting, Source};
+use crate::cli::args::config_file::{File, Setting};
 use crate::cli::args::server_addresses::address;
 use crate::server::aws::{BucketSettings, ServerSettings};
 use clap::Args;
 use cloud::Tags;
 use cloud::aws::{Bucket, Config, Network, parse_s3_url};
-use toml::Spanned;
 
 /// Address of the EC2 instance metadata service.
 const METADATA_ENDPOINT: &str = "http://169.254.169.254";
@@ -81,16 +80,15 @@ pub struct AwsAgentArgs {
 }
 
 impl CloudArgs {
-    /// Returns the client's settings if a cloud is selected. `file` has the same four settings, in their order.
+    /// Returns the client's settings if a cloud is selected.
     ///
     /// # Errors
     /// Returns a one-sentence message if a setting is invalid.
-    pub fn config(self, file: [Option<Spanned<String>>; 4], source: &Source) -> Result<Option<Config>, String> {
-        let [cloud, cluster, metadata, endpoint] = file;
-        let cluster = Setting::of(self.aws_cluster, cluster, source);
-        let metadata = Setting::of(self.aws_metadata_endpoint, metadata, source);
-        let endpoint = Setting::of(self.aws_endpoint, endpoint, source);
-        let Some(cloud) = Setting::of(self.cloud, cloud, source) else {
+    pub fn config(self, file: &mut File<'_>) -> Result<Option<Config>, String> {
+        let cluster = file.one(self.aws_cluster, "aws-cluster");
+        let metadata = file.one(self.aws_metadata_endpoint, "aws-metadata-endpoint");
+        let endpoint = file.one(self.aws_endpoint, "aws-endpoint");
+        let Some(cloud) = file.one(self.cloud, "cloud") else {
             return without_cloud(cluster.iter().chain(&metadata).chain(&endpoint));
         };
         cloud.read(|name| if name == "aws" { Ok(()) } else { Err(format!("unknown cloud {name}; use aws")) })?;
@@ -111,19 +109,18 @@ impl AwsServerArgs {
     ///
     /// # Errors
     /// Returns a one-sentence message if a setting is invalid.
-    pub fn settings(self, file: &mut ServerFile, source: &Source) -> Result<Option<ServerSettings>, String> {
-        let roles = Setting::all(self.node_roles, file.aws_node_role.take(), source);
-        let vpc = Setting::of(self.aws_vpc, file.aws_vpc.take(), source);
-        let public = Setting::all(self.aws_public_subnets, file.aws_public_subnets.take(), source);
-        let private = Setting::all(self.aws_private_subnets, file.aws_private_subnets.take(), source);
-        let group = Setting::of(self.aws_balancer_security_group, file.aws_balancer_security_group.take(), source);
-        let discovery = Setting::of(self.aws_discovery_bucket, file.aws_discovery_bucket.take(), source);
-        let bucket = Setting::of(self.aws_bucket, file.aws_bucket.take(), source);
-        let api = Setting::of(self.aws_api_address, file.aws_api_address.take(), source);
-        let tags = Setting::all(self.aws_tag, file.aws_tag.take(), source);
-        let key = Setting::of(self.aws_kms_key, file.aws_kms_key.take(), source);
-        let common = [&mut file.cloud, &mut file.aws_cluster, &mut file.aws_metadata_endpoint, &mut file.aws_endpoint];
-        let Some(client) = self.cloud.config(common.map(Option::take), source)? else {
+    pub fn settings(self, file: &mut File<'_>) -> Result<Option<ServerSettings>, String> {
+        let roles = file.all(self.node_roles, "aws-node-role");
+        let vpc = file.one(self.aws_vpc, "aws-vpc");
+        let public = file.all(self.aws_public_subnets, "aws-public-subnets");
+        let private = file.all(self.aws_private_subnets, "aws-private-subnets");
+        let group = file.one(self.aws_balancer_security_group, "aws-balancer-security-group");
+        let discovery = file.one(self.aws_discovery_bucket, "aws-discovery-bucket");
+        let bucket = file.one(self.aws_bucket, "aws-bucket");
+        let api = file.one(self.aws_api_address, "aws-api-address");
+        let tags = file.all(self.aws_tag, "aws-tag");
+        let key = file.one(self.aws_kms_key, "aws-kms-key");
+        let Some(client) = self.cloud.config(file)? else {
             let lists = [&roles, &public, &private, &tags].into_iter().flatten();
             return without_cloud(lists.chain([&vpc, &group, &discovery, &bucket, &api, &key].into_iter().flatten()));
         };
@@ -161,10 +158,9 @@ impl AwsAgentArgs {
     ///
     /// # Errors
     /// Returns a one-sentence message if a setting is invalid.
-    pub fn settings(self, file: &mut AgentFile, source: &Source) -> Result<Option<NodeSettings>, String> {
-        let authority = Setting::of(self.aws_authority, file.aws_authority.take(), source);
-        let common = [&mut file.cloud, &mut file.aws_cluster, &mut file.aws_metadata_endpoint, &mut file.aws_endpoint];
-        let Some(client) = self.cloud.config(common.map(Option::take), source)? else {
+    pub fn settings(self, file: &mut File<'_>) -> Result<Option<NodeSettings>, String> {
+        let authority = file.one(self.aws_authority, "aws-authority");
+        let Some(client) = self.cloud.config(file)? else {
             return without_cloud(authority.iter());
         };
         Ok(Some(NodeSettings { client, authority: authority.map(|setting| setting.read(file_or_object)).transpose()? }))
@@ -241,13 +237,14 @@ fn file_or_object(text: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::args::config_file::Source;
     use expect_test::expect;
 
     const CLOUD: &str = "cloud = 'aws'\naws-cluster = 'shop'\naws-metadata-endpoint = 'http://127.0.0.1:1'\n";
 
     fn server(text: &str) -> Result<Option<ServerSettings>, String> {
         let source = Source { path: "s.toml".to_owned(), text: text.to_owned() };
-        AwsServerArgs::default().settings(&mut source.parse()?, &source)
+        AwsServerArgs::default().settings(&mut source.parse::<AwsServerArgs>()?)
     }
 
     #[test]

@@ -8,173 +8,107 @@
 //!
 //! The command line takes precedence over the file. Errors name the file and the line.
 
-use serde::de::value::{MapAccessDeserializer, MapDeserializer};
-use serde::de::{self, DeserializeOwned, Visitor};
+use clap::{Arg, ArgAction, Args, Command};
+use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
+use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use toml::Spanned;
 use toml::de::{DeTable, ValueDeserializer};
 
-/// The contents of a server's configuration file.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub struct ServerFile {
-    pub name: Option<Spanned<String>>,
-    pub data_dir: Option<Spanned<String>>,
-    pub server: Option<Vec<Spanned<String>>>,
-    pub address: Option<Spanned<String>>,
-    pub join: Option<Vec<Spanned<String>>>,
-    pub listen: Option<Spanned<String>>,
-    pub listen_peer: Option<Spanned<String>>,
-    pub tls_name: Option<Vec<Spanned<String>>>,
-    pub pod_cidr: Option<Spanned<String>>,
-    pub service_cidr: Option<Spanned<String>>,
-    pub token_file: Option<Spanned<String>>,
-    pub store_format: Option<Spanned<Scalar>>,
-    pub quota_bytes: Option<Spanned<Scalar>>,
-    pub max_requests_inflight: Option<Spanned<Scalar>>,
-    pub enable_admission_plugins: Option<Spanned<String>>,
-    pub encryption_key_file: Option<Spanned<String>>,
-    pub disable: Option<Vec<Spanned<String>>>,
-    pub service_account_issuer: Option<Vec<Spanned<String>>>,
-    pub service_account_jwks_uri: Option<Spanned<String>>,
-    pub api_audiences: Option<Spanned<String>>,
-    pub scheduler_config: Option<Spanned<String>>,
-    pub ingress_hostname: Option<Spanned<String>>,
-    pub audit_policy_file: Option<Spanned<String>>,
-    pub audit_log_path: Option<Spanned<String>>,
-    pub audit_log_maxsize: Option<Spanned<Scalar>>,
-    pub audit_log_maxbackup: Option<Spanned<Scalar>>,
-    pub audit_log_maxage: Option<Spanned<Scalar>>,
-    pub audit_log_compress: Option<Spanned<Scalar>>,
-    pub audit_log_format: Option<Spanned<String>>,
-    pub audit_log_mode: Option<Spanned<String>>,
-    pub cloud: Option<Spanned<String>>,
-    pub aws_cluster: Option<Spanned<String>>,
-    pub aws_metadata_endpoint: Option<Spanned<String>>,
-    pub aws_endpoint: Option<Spanned<String>>,
-    pub aws_node_role: Option<Vec<Spanned<String>>>,
-    pub aws_public_subnets: Option<Vec<Spanned<String>>>,
-    pub aws_private_subnets: Option<Vec<Spanned<String>>>,
-    pub aws_vpc: Option<Spanned<String>>,
-    pub aws_balancer_security_group: Option<Spanned<String>>,
-    pub aws_bucket: Option<Spanned<String>>,
-    pub aws_api_address: Option<Spanned<String>>,
-    pub aws_discovery_bucket: Option<Spanned<String>>,
-    pub aws_tag: Option<Vec<Spanned<String>>>,
-    pub aws_kms_key: Option<Spanned<String>>,
-    pub etcd_endpoints: Option<Vec<Spanned<String>>>,
-    pub etcd_cafile: Option<Spanned<String>>,
-    pub etcd_certfile: Option<Spanned<String>>,
-    pub etcd_keyfile: Option<Spanned<String>>,
-    pub etcd_prefix: Option<Spanned<String>>,
-    pub etcd_compaction_interval: Option<Spanned<Scalar>>,
-    pub failover: Option<Spanned<Scalar>>,
-    pub node_monitor_grace_period: Option<Spanned<Scalar>>,
-    pub node_startup_grace_period: Option<Spanned<Scalar>>,
-    pub node_monitor_period: Option<Spanned<Scalar>>,
-    pub node_eviction_rate: Option<Spanned<Scalar>>,
-    pub secondary_node_eviction_rate: Option<Spanned<Scalar>>,
-    pub large_cluster_size_threshold: Option<Spanned<Scalar>>,
-    pub unhealthy_zone_threshold: Option<Spanned<Scalar>>,
-    pub default_not_ready_toleration_seconds: Option<Spanned<Scalar>>,
-    pub default_unreachable_toleration_seconds: Option<Spanned<Scalar>>,
-    pub leader_elect_lease_duration: Option<Spanned<Scalar>>,
-    pub leader_elect_renew_deadline: Option<Spanned<Scalar>>,
-    pub leader_elect_retry_period: Option<Spanned<Scalar>>,
-    pub snapshot_dir: Option<Spanned<String>>,
-    pub snapshot_interval: Option<Spanned<Scalar>>,
-    pub snapshot_retention: Option<Spanned<Scalar>>,
-    pub oidc_issuer_url: Option<Spanned<String>>,
-    pub oidc_client_id: Option<Spanned<String>>,
-    pub oidc_username_claim: Option<Spanned<String>>,
-    pub oidc_username_prefix: Option<Spanned<String>>,
-    pub oidc_groups_claim: Option<Spanned<String>>,
-    pub oidc_groups_prefix: Option<Spanned<String>>,
-    pub oidc_required_claim: Option<Vec<Spanned<String>>>,
-    pub oidc_signing_algs: Option<Spanned<String>>,
-    pub oidc_ca_file: Option<Spanned<String>>,
-}
+/// Names of the values that need no quotes. TOML would change other text that looks like a number, such as `1.10`.
+const UNQUOTED: [&str; 9] = ["BOOL", "BYTES", "DAYS", "DURATION", "MIB", "N", "RATE", "SECONDS", "SHARE"];
 
-/// The OIDC settings in a server's configuration file.
+/// The settings of a configuration file that have not been taken yet, by the names of their flags.
 #[derive(Debug, Default)]
-pub struct OidcFile {
-    pub issuer_url: Option<Spanned<String>>,
-    pub client_id: Option<Spanned<String>>,
-    pub username_claim: Option<Spanned<String>>,
-    pub username_prefix: Option<Spanned<String>>,
-    pub groups_claim: Option<Spanned<String>>,
-    pub groups_prefix: Option<Spanned<String>>,
-    pub required_claim: Option<Vec<Spanned<String>>>,
-    pub signing_algs: Option<Spanned<String>>,
-    pub ca_file: Option<Spanned<String>>,
-}
+pub struct File<'a>(BTreeMap<String, Vec<Setting<'a>>>);
 
-impl ServerFile {
-    /// Removes and returns the OIDC settings.
-    pub fn take_oidc(&mut self) -> OidcFile {
-        OidcFile {
-            issuer_url: self.oidc_issuer_url.take(),
-            client_id: self.oidc_client_id.take(),
-            username_claim: self.oidc_username_claim.take(),
-            username_prefix: self.oidc_username_prefix.take(),
-            groups_claim: self.oidc_groups_claim.take(),
-            groups_prefix: self.oidc_groups_prefix.take(),
-            required_claim: self.oidc_required_claim.take(),
-            signing_algs: self.oidc_signing_algs.take(),
-            ca_file: self.oidc_ca_file.take(),
-        }
+impl<'a> File<'a> {
+    /// Takes the setting `name`, and returns it unless its flag is given.
+    pub fn one(&mut self, flag: Option<String>, name: &str) -> Option<Setting<'a>> {
+        self.all(Vec::from_iter(flag), name).pop()
+    }
+
+    /// Takes the list `name`, and returns it unless its flag is given.
+    pub fn all(&mut self, flags: Vec<String>, name: &str) -> Vec<Setting<'a>> {
+        let listed = self.0.remove(name).unwrap_or_default();
+        if flags.is_empty() { listed } else { flags.into_iter().map(Setting::flag).collect() }
+    }
+
+    /// Checks that all settings were taken, so that none is ignored silently.
+    ///
+    /// # Errors
+    /// Names a setting that is left.
+    pub fn finish(self) -> Result<(), String> {
+        let mut left = self.0.iter().filter_map(|(name, settings)| Some((name, settings.first()?)));
+        left.next().map_or(Ok(()), |(name, setting)| setting.read(|_| Err(format!("{name} works only as a flag"))))
     }
 }
 
-/// The contents of an agent's configuration file.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub struct AgentFile {
-    pub node: Option<Spanned<String>>,
-    pub data_dir: Option<Spanned<String>>,
-    pub server: Option<Vec<Spanned<String>>>,
-    pub ip: Option<Spanned<String>>,
-    pub token_file: Option<Spanned<String>>,
-    pub pod_cidr: Option<Spanned<String>>,
-    pub service_cidr: Option<Spanned<String>>,
-    pub cloud: Option<Spanned<String>>,
-    pub aws_cluster: Option<Spanned<String>>,
-    pub aws_metadata_endpoint: Option<Spanned<String>>,
-    pub aws_endpoint: Option<Spanned<String>>,
-    pub aws_authority: Option<Spanned<String>>,
-    pub runtime: Option<Spanned<String>>,
-    pub registry_mirror: Option<Vec<Spanned<String>>>,
-    pub registry_ca: Option<Vec<Spanned<String>>>,
-    pub image_archive: Option<Vec<Spanned<String>>>,
-    pub containerd_config: Option<Vec<Spanned<String>>>,
-    pub image_credential_provider_config: Option<Spanned<String>>,
-    pub image_credential_provider_bin_dir: Option<Spanned<String>>,
-    pub root_dir: Option<Spanned<String>>,
-    pub pod_network: Option<Spanned<String>>,
-    pub service_proxy: Option<Spanned<String>>,
-    pub unreachable_nodes: Option<Spanned<String>>,
-    pub ingress_trusted_proxy: Option<Vec<Spanned<String>>>,
-    pub ingress_proxy_protocol: Option<Vec<Spanned<String>>>,
-    pub ingress_access_log: Option<Spanned<String>>,
-    pub stub_zone: Option<Vec<Spanned<String>>>,
-    pub node_setting: Option<Vec<Spanned<String>>>,
-    pub node_taint: Option<Vec<Spanned<String>>>,
-    pub node_external_ip: Option<Vec<Spanned<String>>>,
-    pub provider_id: Option<Spanned<String>>,
-    pub cloud_provider: Option<Spanned<String>>,
-    pub node_label: Option<Vec<Spanned<String>>>,
+/// The path and the text of a configuration file.
+#[derive(Debug, Default)]
+pub struct Source {
+    pub path: String,
+    pub text: String,
+}
+
+impl Source {
+    /// Parses the settings of the command whose flags are `A`.
+    ///
+    /// # Errors
+    /// Returns the parse error, with the file and the line.
+    pub fn parse<A: Args>(&self) -> Result<File<'_>, String> {
+        self.parse_for(&A::augment_args(Command::new("")))
+    }
+
+    fn parse_for(&self, command: &Command) -> Result<File<'_>, String> {
+        // The parser's messages can have several lines.
+        let located = |error: toml::de::Error, byte| {
+            self.at(error.span().map_or(byte, |span| span.start), &error.message().replace('\n', " "))
+        };
+        let flags = settable(command);
+        let mut file = File::default();
+        for (key, value) in DeTable::parse(&self.text).map_err(|error| located(error, 0))?.into_inner() {
+            let byte = key.span().start;
+            let name = key.into_inner().into_owned();
+            let Some(flag) = flags.get(&*name) else {
+                let names = Vec::from_iter(flags.keys().copied()).join("`, `");
+                return Err(self.at(byte, &format!("unknown field `{name}`, expected one of `{names}`")));
+            };
+            let values = values(flag, value.into()).map_err(|error| located(error, byte))?;
+            let setting = |it: Spanned<String>| Setting { from: Some((self, it.span().start)), value: it.into_inner() };
+            file.0.insert(name, values.into_iter().map(setting).collect());
+        }
+        Ok(file)
+    }
+
+    /// Formats a message about the setting at a byte offset in the file.
+    fn at(&self, byte: usize, what: &dyn Display) -> String {
+        let line = self.text.get(..byte).unwrap_or_default().matches('\n').count() + 1;
+        format!("{}, line {line}: {what}", self.path)
+    }
+}
+
+/// Returns the flags of a command that a file can set, by name.
+pub fn settable(command: &Command) -> BTreeMap<&str, &Arg> {
+    let flags = command.get_arguments().filter(|flag| flag.get_action().takes_values());
+    flags.filter_map(|flag| Some((flag.get_long().filter(|name| *name != "config")?, flag))).collect()
+}
+
+/// Reads the setting of a flag. It is a list if the flag can be repeated.
+fn values(flag: &Arg, value: ValueDeserializer<'_>) -> Result<Vec<Spanned<String>>, toml::de::Error> {
+    if matches!(flag.get_action(), ArgAction::Append) {
+        return Vec::deserialize(value);
+    }
+    if !flag.get_value_names().unwrap_or_default().iter().any(|name| UNQUOTED.contains(&name.as_str())) {
+        return Ok(vec![Spanned::deserialize(value)?]);
+    }
+    let scalar = Spanned::<Scalar>::deserialize(value)?;
+    Ok(vec![Spanned::new(scalar.span(), scalar.into_inner().0)])
 }
 
 /// A number or a boolean, with or without quotes. It is kept as text, so that one parser serves the file and the flag.
-#[derive(Clone, Debug)]
-pub struct Scalar(String);
-
-impl From<Scalar> for String {
-    fn from(scalar: Scalar) -> Self {
-        scalar.0
-    }
-}
+struct Scalar(String);
 
 impl<'de> Deserialize<'de> for Scalar {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -208,42 +142,6 @@ impl Visitor<'_> for ScalarVisitor {
     }
 }
 
-/// The path and the text of a configuration file.
-#[derive(Debug, Default)]
-pub struct Source {
-    pub path: String,
-    pub text: String,
-}
-
-impl Source {
-    /// Parses the settings.
-    ///
-    /// # Errors
-    /// Returns the parse error, with the file and the line.
-    pub fn parse<T: DeserializeOwned>(&self) -> Result<T, String> {
-        // `toml::from_str` would compile the parser of a large struct four times: also for arrays, dates and spans.
-        let mut key_at = 0;
-        let settings = DeTable::parse(&self.text).and_then(|table| {
-            let entries = table.into_inner().into_iter().map(|(key, value)| {
-                key_at = key.span().start;
-                (key.into_inner(), ValueDeserializer::from(value))
-            });
-            T::deserialize(MapAccessDeserializer::new(MapDeserializer::new(entries)))
-        });
-        settings.map_err(|error| {
-            // The parser's messages can have several lines, with the expected names at the end.
-            let what = error.message().replace('\n', " ");
-            self.at(error.span().map_or(key_at, |span| span.start), &what)
-        })
-    }
-
-    /// Formats a message about the setting at a byte offset in the file.
-    fn at(&self, byte: usize, what: &dyn Display) -> String {
-        let line = self.text.get(..byte).unwrap_or_default().matches('\n').count() + 1;
-        format!("{}, line {line}: {what}", self.path)
-    }
-}
-
 /// A setting from the command line, or from a file.
 #[derive(Clone, Debug)]
 pub struct Setting<'a> {
@@ -252,30 +150,10 @@ pub struct Setting<'a> {
     from: Option<(&'a Source, usize)>,
 }
 
-impl Setting<'static> {
+impl Setting<'_> {
     /// Wraps a value from the command line.
     pub fn flag(value: String) -> Self {
         Self { value, from: None }
-    }
-}
-
-impl<'a> Setting<'a> {
-    /// Returns the flag, or else the setting in the file.
-    pub fn of<T: Into<String>>(flag: Option<String>, file: Option<Spanned<T>>, source: &'a Source) -> Option<Self> {
-        let of_file = |spanned: Spanned<T>| {
-            let at = spanned.span().start;
-            Self { value: spanned.into_inner().into(), from: Some((source, at)) }
-        };
-        flag.map(|value| Self { value, from: None }).or(file.map(of_file))
-    }
-
-    /// Returns the flags, or else the settings in the file.
-    pub fn all(flags: Vec<String>, file: Option<Vec<Spanned<String>>>, source: &'a Source) -> Vec<Self> {
-        if flags.is_empty() {
-            let listed = file.into_iter().flatten();
-            return listed.filter_map(|spanned| Self::of(None, Some(spanned), source)).collect();
-        }
-        flags.into_iter().map(|value| Self { value, from: None }).collect()
     }
 
     /// Parses the value with `read`.
@@ -293,13 +171,14 @@ impl<'a> Setting<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::args::ServerArgs;
 
     fn source(text: &str) -> Source {
         Source { path: "s1.toml".to_owned(), text: text.to_owned() }
     }
 
     fn parse_error(text: &str) -> String {
-        source(text).parse::<ServerFile>().expect_err("it is wrong")
+        source(text).parse::<ServerArgs>().expect_err("it is wrong")
     }
 
     #[test]
@@ -319,12 +198,12 @@ mod tests {
     #[test]
     fn an_invalid_value_from_the_file_is_reported_with_its_line() {
         let source = source("name = \"s1\"\nserver = [\n  \"good\",\n  \"bad\",\n]\n");
-        let file: ServerFile = source.parse().unwrap();
-        let servers = Setting::all(Vec::new(), file.server, &source);
+        let mut file = source.parse::<ServerArgs>().unwrap();
+        let servers = file.all(Vec::new(), "server");
         let read = |text: &str| if text == "bad" { Err("it is bad") } else { Ok(()) };
         assert_eq!(servers[0].read(read), Ok(()));
         assert_eq!(servers[1].read(read), Err("s1.toml, line 4: it is bad".to_owned()));
-        let flags = Setting::all(vec!["bad".to_owned()], None, &source);
+        let flags = file.all(vec!["bad".to_owned()], "server");
         assert_eq!(flags[0].read(read), Err("it is bad".to_owned()));
     }
 
@@ -334,8 +213,8 @@ mod tests {
             [("400", "400"), ("'400'", "400"), ("30_000", "30000"), ("8e3", "8000"), ("true", "true")]
         {
             let source = source(&format!("quota-bytes = {written}"));
-            let file: ServerFile = source.parse().unwrap();
-            assert_eq!(Setting::of(None, file.quota_bytes, &source).unwrap().value, read);
+            let mut file = source.parse::<ServerArgs>().unwrap();
+            assert_eq!(file.one(None, "quota-bytes").unwrap().value, read);
         }
         assert!(parse_error("quota-bytes = [1]").ends_with("expected a number, a boolean or a string"));
     }
@@ -343,8 +222,8 @@ mod tests {
     #[test]
     fn the_command_line_overrides_the_file() {
         let source = source("name = \"file\"\n");
-        let file: ServerFile = source.parse().unwrap();
-        assert_eq!(Setting::of(Some("flag".to_owned()), file.name.clone(), &source).unwrap().value, "flag");
-        assert_eq!(Setting::of(None, file.name, &source).unwrap().value, "file");
+        let name = |flag| source.parse::<ServerArgs>().unwrap().one(flag, "name").unwrap().value;
+        assert_eq!(name(Some("flag".to_owned())), "flag");
+        assert_eq!(name(None), "file");
     }
 }

@@ -1,7 +1,7 @@
 //! `--runtime` and related flags, for `up` and for agents.
 
 use crate::cli::args::RuntimeArgs;
-use crate::cli::args::config_file::Setting;
+use crate::cli::args::config_file::{File, Setting};
 use cri::containerd::Registries;
 use ingress::TrustedProxies;
 use kubelet::upkeep::Upkeep;
@@ -30,32 +30,34 @@ pub struct Containers<'a> {
     pub node_settings: Vec<Setting<'a>>,
 }
 
-impl Containers<'static> {
+impl<'a> Containers<'a> {
     /// Takes the settings from the command line alone.
     pub fn of(args: RuntimeArgs) -> Self {
-        let all = |values: Vec<String>| values.into_iter().map(Setting::flag).collect();
+        Self::new(args, &mut File::default())
+    }
+
+    /// Takes the settings from the flags and the file.
+    pub fn new(args: RuntimeArgs, file: &mut File<'a>) -> Self {
         Self {
-            runtime: args.runtime.map(Setting::flag),
-            registry_mirrors: all(args.registry_mirrors),
-            registry_authorities: all(args.registry_authorities),
-            image_archives: all(args.image_archives),
-            containerd_configs: all(args.containerd_configs),
-            provider_config: args.provider_config.map(Setting::flag),
-            provider_bin_dir: args.provider_bin_dir.map(Setting::flag),
-            root_dir: args.root_dir.map(Setting::flag),
-            pod_network: args.pod_network.map(Setting::flag),
-            service_proxy: args.service_proxy.map(Setting::flag),
-            unreachable_nodes: args.unreachable_nodes.map(Setting::flag),
-            ingress_trusted_proxy: all(args.ingress_trusted_proxy),
-            ingress_proxy_protocol: all(args.ingress_proxy_protocol),
-            ingress_access_log: args.ingress_access_log.map(Setting::flag),
-            stub_zones: all(args.stub_zones),
-            node_settings: all(args.node_settings),
+            runtime: file.one(args.runtime, "runtime"),
+            registry_mirrors: file.all(args.registry_mirrors, "registry-mirror"),
+            registry_authorities: file.all(args.registry_authorities, "registry-ca"),
+            image_archives: file.all(args.image_archives, "image-archive"),
+            containerd_configs: file.all(args.containerd_configs, "containerd-config"),
+            provider_config: file.one(args.provider_config, "image-credential-provider-config"),
+            provider_bin_dir: file.one(args.provider_bin_dir, "image-credential-provider-bin-dir"),
+            root_dir: file.one(args.root_dir, "root-dir"),
+            pod_network: file.one(args.pod_network, "pod-network"),
+            service_proxy: file.one(args.service_proxy, "service-proxy"),
+            unreachable_nodes: file.one(args.unreachable_nodes, "unreachable-nodes"),
+            ingress_trusted_proxy: file.all(args.ingress_trusted_proxy, "ingress-trusted-proxy"),
+            ingress_proxy_protocol: file.all(args.ingress_proxy_protocol, "ingress-proxy-protocol"),
+            ingress_access_log: file.one(args.ingress_access_log, "ingress-access-log"),
+            stub_zones: file.all(args.stub_zones, "stub-zone"),
+            node_settings: file.all(args.node_settings, "node-setting"),
         }
     }
-}
 
-impl Containers<'_> {
     /// Converts the settings into the configuration of a container runtime.
     ///
     /// # Errors

@@ -1,6 +1,6 @@
 //! The flags for an external etcd, with the same names as in kube-apiserver.
 
-use crate::cli::args::config_file::{ServerFile, Setting, Source};
+use crate::cli::args::config_file::{File, Setting};
 use crate::cli::args::server_addresses::address;
 use clap::Args;
 use rt::tls::{ClientTls, Pair, SYSTEM_AUTHORITIES};
@@ -45,20 +45,18 @@ impl EtcdArgs {
     /// Returns a one-sentence message if a setting is invalid.
     pub fn config(
         self,
-        file: &mut ServerFile,
-        source: &Source,
+        file: &mut File<'_>,
         read: impl Fn(&str) -> Result<String, String>,
     ) -> Result<Option<etcd::Config>, String> {
-        let one = |flag, file| Setting::of(flag, file, source);
         let files = [
-            one(self.etcd_cafile, file.etcd_cafile.take()),
-            one(self.etcd_certfile, file.etcd_certfile.take()),
-            one(self.etcd_keyfile, file.etcd_keyfile.take()),
+            file.one(self.etcd_cafile, "etcd-cafile"),
+            file.one(self.etcd_certfile, "etcd-certfile"),
+            file.one(self.etcd_keyfile, "etcd-keyfile"),
         ];
-        let named_prefix = one(self.etcd_prefix, file.etcd_prefix.take());
-        let every = Setting::of(self.etcd_compaction_interval, file.etcd_compaction_interval.take(), source);
+        let named_prefix = file.one(self.etcd_prefix, "etcd-prefix");
+        let every = file.one(self.etcd_compaction_interval, "etcd-compaction-interval");
         let mut urls = Vec::new();
-        for setting in Setting::all(self.etcd_endpoints, file.etcd_endpoints.take(), source) {
+        for setting in file.all(self.etcd_endpoints, "etcd-endpoints") {
             urls.extend(setting.read(|text| text.split(',').map(url).collect::<Result<Vec<_>, _>>())?);
         }
         let Some(&(is_secure, _)) = urls.first() else {
@@ -118,10 +116,11 @@ fn interval(text: &str) -> Result<Option<Duration>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::args::config_file::Source;
 
     fn config(text: &str) -> Result<Option<etcd::Config>, String> {
         let source = Source { path: "c.toml".to_owned(), text: text.to_owned() };
-        EtcdArgs::default().config(&mut source.parse()?, &source, |_| Ok(String::new()))
+        EtcdArgs::default().config(&mut source.parse::<EtcdArgs>()?, |_| Ok(String::new()))
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The flags for the failover timeouts of leaders and pods, with the same names as in Kubernetes.
 
-use crate::cli::args::config_file::{ServerFile, Setting, Source};
+use crate::cli::args::config_file::File;
 use clap::Args;
 use roles::Failover;
 
@@ -54,9 +54,9 @@ impl FailoverArgs {
     ///
     /// # Errors
     /// Returns a one-sentence message if a setting is invalid.
-    pub fn settings(self, file: &mut ServerFile, source: &Source) -> Result<Option<Failover>, String> {
+    pub fn settings(self, file: &mut File<'_>) -> Result<Option<Failover>, String> {
         macro_rules! given {
-            ($($field:ident)*) => { [$((stringify!($field), Setting::of(self.$field, file.$field.take(), source))),*] };
+            ($($field:ident)*) => { [$((stringify!($field), self.$field)),*] };
         }
         let given = given!(
             failover node_monitor_grace_period node_startup_grace_period node_monitor_period node_eviction_rate
@@ -65,9 +65,10 @@ impl FailoverArgs {
             leader_elect_renew_deadline leader_elect_retry_period
         );
         let mut failover: Option<Failover> = None;
-        for (field, setting) in given {
-            let Some(setting) = setting else { continue };
-            setting.read(|value| failover.get_or_insert_default().set(&field.replace('_', "-"), value))?;
+        for (field, flag) in given {
+            let name = field.replace('_', "-");
+            let Some(setting) = file.one(flag, &name) else { continue };
+            setting.read(|value| failover.get_or_insert_default().set(&name, value))?;
         }
         failover.iter().try_for_each(Failover::validate).map(|()| failover)
     }
@@ -76,10 +77,11 @@ impl FailoverArgs {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::args::config_file::Source;
 
     fn settings(text: &str) -> Result<Option<String>, String> {
         let source = Source { path: "c.toml".to_owned(), text: text.to_owned() };
-        Ok(FailoverArgs::default().settings(&mut source.parse()?, &source)?.map(|it| it.to_string()))
+        Ok(FailoverArgs::default().settings(&mut source.parse::<FailoverArgs>()?)?.map(|it| it.to_string()))
     }
 
     #[test]

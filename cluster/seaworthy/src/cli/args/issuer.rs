@@ -1,6 +1,6 @@
 //! The flags for the issuer of service account tokens, the same as kube-apiserver's.
 
-use crate::cli::args::config_file::{ServerFile, Setting, Source};
+use crate::cli::args::config_file::File;
 use api::go::url::Url;
 use apiserver::{IssuerConfig, OidcConfig};
 use clap::Args;
@@ -24,18 +24,13 @@ impl IssuerArgs {
     ///
     /// # Errors
     /// Returns a one-sentence message if a setting is invalid.
-    pub fn config(
-        self,
-        file: &mut ServerFile,
-        source: &Source,
-        oidc: Option<&OidcConfig>,
-    ) -> Result<IssuerConfig, String> {
+    pub fn config(self, file: &mut File<'_>, oidc: Option<&OidcConfig>) -> Result<IssuerConfig, String> {
         let mut issuers = Vec::new();
-        for setting in Setting::all(self.service_account_issuer, file.service_account_issuer.take(), source) {
+        for setting in file.all(self.service_account_issuer, "service-account-issuer") {
             issuers.push(setting.read(|text| issuer(text, &issuers, oidc))?);
         }
-        let jwks_uri = Setting::of(self.service_account_jwks_uri, file.service_account_jwks_uri.take(), source);
-        let audiences = Setting::of(self.api_audiences, file.api_audiences.take(), source);
+        let jwks_uri = file.one(self.service_account_jwks_uri, "service-account-jwks-uri");
+        let audiences = file.one(self.api_audiences, "api-audiences");
         let audiences = audiences.iter().flat_map(|setting| setting.value.split(',')).map(str::trim);
         Ok(IssuerConfig {
             issuers,

@@ -402,7 +402,7 @@ Examples:
   Three servers and any number of nodes, and a kubeconfig for you:
     seaworthy user-data --server s1=10.0.0.11 --server s2=10.0.0.12 \\
       --server s3=10.0.0.13 \\
-      --archive https://example.com/seaworthy-0.1.0-x86_64.tar.gz --sha256 SUM \\
+      --archive https://example.com/seaworthy-0.2.0-x86_64.tar.gz --sha256 SUM \\
       --kubeconfig ./kubeconfig > user-data
 
   More nodes for servers that exist, with a file that only lets machines join as

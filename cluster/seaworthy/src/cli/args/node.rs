@@ -1,6 +1,6 @@
 //! The flags that describe a Node object, for `up` and for agents.
 
-use crate::cli::args::config_file::{AgentFile, Setting, Source};
+use crate::cli::args::config_file::{File, Setting};
 use crate::cli::args::node_labels;
 use api::core::v1::{NodeAddress, Taint};
 use clap::Args;
@@ -34,23 +34,23 @@ impl NodeArgs {
     ///
     /// # Errors
     /// Returns a one-sentence message for the first invalid setting.
-    pub fn registration(self, file: &mut AgentFile, source: &Source) -> Result<Registration, String> {
-        let labels = list(&Setting::all(self.node_labels, file.node_label.take(), source), node_labels::parse)?;
-        let taints = list(&Setting::all(self.node_taints, file.node_taint.take(), source), taint)?;
+    pub fn registration(self, file: &mut File<'_>) -> Result<Registration, String> {
+        let labels = list(&file.all(self.node_labels, "node-label"), node_labels::parse)?;
+        let taints = list(&file.all(self.node_taints, "node-taint"), taint)?;
         for (place, taint) in taints.iter().enumerate() {
             if taints[..place].iter().any(|other| other.key == taint.key && other.effect == taint.effect) {
                 return Err(format!("node taint {}:{} is given twice", taint.key, taint.effect));
             }
         }
-        let addresses = list(&Setting::all(self.node_external_ips, file.node_external_ip.take(), source), external_ip)?;
-        let cloud = Setting::of(self.cloud_provider, file.cloud_provider.take(), source);
+        let addresses = list(&file.all(self.node_external_ips, "node-external-ip"), external_ip)?;
+        let cloud = file.one(self.cloud_provider, "cloud-provider");
         let external_cloud = cloud.map_or(Ok(false), |setting| setting.read(is_external))?;
         if external_cloud && !addresses.is_empty() {
             return Err(
                 "with --cloud-provider external, the cloud sets addresses; remove --node-external-ip".to_owned()
             );
         }
-        let provider_id = Setting::of(self.provider_id, file.provider_id.take(), source);
+        let provider_id = file.one(self.provider_id, "provider-id");
         let provider_id = provider_id.map(|setting| setting.value).filter(|id| !id.is_empty());
         Ok(Registration { labels: labels.into_iter().collect(), taints, provider_id, addresses, external_cloud })
     }
@@ -93,10 +93,11 @@ fn is_external(text: &str) -> Result<bool, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::args::config_file::Source;
 
     fn read(text: &str) -> Result<Registration, String> {
         let source = Source { path: "n.toml".to_owned(), text: text.to_owned() };
-        NodeArgs::default().registration(&mut source.parse()?, &source)
+        NodeArgs::default().registration(&mut source.parse::<NodeArgs>()?)
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The flags for an OIDC identity provider, with the names and the defaults of `kube-apiserver`.
 
-use crate::cli::args::config_file::{OidcFile, Setting, Source};
+use crate::cli::args::config_file::File;
 use apiserver::HttpsProxy;
 use apiserver::OidcConfig;
 use clap::Args;
@@ -47,21 +47,18 @@ impl OidcArgs {
     /// Returns a one-sentence message if a setting is invalid.
     pub fn config(
         self,
-        file: OidcFile,
-        source: &Source,
+        file: &mut File<'_>,
         read: impl Fn(&str) -> Result<String, String>,
     ) -> Result<Option<OidcConfig>, String> {
-        let one = |flag, file| Setting::of(flag, file, source);
-        let value = |flag, file| one(flag, file).map(|setting| setting.value);
-        let issuer = one(self.oidc_issuer_url, file.issuer_url);
-        let client_id = value(self.oidc_client_id, file.client_id).filter(|id| !id.is_empty());
-        let username_claim = value(self.oidc_username_claim, file.username_claim);
-        let username_prefix = value(self.oidc_username_prefix, file.username_prefix);
-        let groups_claim = value(self.oidc_groups_claim, file.groups_claim);
-        let groups_prefix = value(self.oidc_groups_prefix, file.groups_prefix);
-        let required = Setting::all(self.oidc_required_claims, file.required_claim, source);
-        let algorithms = one(self.oidc_signing_algs, file.signing_algs);
-        let authority = one(self.oidc_ca_file, file.ca_file);
+        let issuer = file.one(self.oidc_issuer_url, "oidc-issuer-url");
+        let client_id = file.one(self.oidc_client_id, "oidc-client-id").map(|it| it.value).filter(|id| !id.is_empty());
+        let username_claim = file.one(self.oidc_username_claim, "oidc-username-claim").map(|it| it.value);
+        let username_prefix = file.one(self.oidc_username_prefix, "oidc-username-prefix").map(|it| it.value);
+        let groups_claim = file.one(self.oidc_groups_claim, "oidc-groups-claim").map(|it| it.value);
+        let groups_prefix = file.one(self.oidc_groups_prefix, "oidc-groups-prefix").map(|it| it.value);
+        let required = file.all(self.oidc_required_claims, "oidc-required-claim");
+        let algorithms = file.one(self.oidc_signing_algs, "oidc-signing-algs");
+        let authority = file.one(self.oidc_ca_file, "oidc-ca-file");
         let is_any = client_id.is_some()
             || [&username_claim, &username_prefix, &groups_claim, &groups_prefix].iter().any(|value| value.is_some())
             || !required.is_empty()
@@ -154,7 +151,7 @@ mod tests {
         let at = |second: i64| rt::time::Timestamp { unix_ns: second * 1_000_000_000 };
         let validity = rt::tls::Validity { from: at(0), until: at(4_000_000_000) };
         let pair = rt::tls::authority("ca", validity).unwrap();
-        oidc.config(OidcFile::default(), &Source::default(), |path| match path {
+        oidc.config(&mut File::default(), |path| match path {
             "ca.pem" => Ok(pair.certificate.clone()),
             _ => Err(format!("{path}: there is none")),
         })

@@ -1,7 +1,7 @@
 //! The flags that `seaworthy up` and `seaworthy server` have in common.
 
 use crate::cli::args::audit::AuditArgs;
-use crate::cli::args::config_file::{ServerFile, Setting, Source};
+use crate::cli::args::config_file::File;
 use crate::cli::args::etcd::EtcdArgs;
 use crate::cli::args::failover::FailoverArgs;
 use crate::cli::args::issuer::IssuerArgs;
@@ -64,24 +64,22 @@ impl OptionArgs {
     /// Returns a one-sentence message if a setting is invalid.
     pub fn options(
         self,
-        file: &mut ServerFile,
-        source: &Source,
+        file: &mut File<'_>,
         read: impl Fn(&str) -> Result<String, String>,
     ) -> Result<ServerOptions, String> {
-        let one = |flag, file| Setting::of(flag, file, source);
-        let quota = Setting::of(self.quota_bytes, file.quota_bytes.take(), source);
-        let in_flight = Setting::of(self.max_requests_inflight, file.max_requests_inflight.take(), source);
-        let plugins = one(self.enable_admission_plugins, file.enable_admission_plugins.take());
-        let scheduler = one(self.scheduler_config, file.scheduler_config.take());
+        let quota = file.one(self.quota_bytes, "quota-bytes");
+        let in_flight = file.one(self.max_requests_inflight, "max-requests-inflight");
+        let plugins = file.one(self.enable_admission_plugins, "enable-admission-plugins");
+        let scheduler = file.one(self.scheduler_config, "scheduler-config");
         let scheduler = scheduler.map(|setting| setting.read(|path| profiles(path, &read)));
         let (scheduler, scheduler_fingerprint) = scheduler.transpose()?.unwrap_or_default();
-        let ingress = one(self.ingress_hostname, file.ingress_hostname.take());
+        let ingress = file.one(self.ingress_hostname, "ingress-hostname");
         let mut disabled = Disabled::default();
-        for setting in Setting::all(self.disable, file.disable.take(), source) {
+        for setting in file.all(self.disable, "disable") {
             setting.read(|names| names.split(',').try_for_each(|name| disabled.insert(name.trim())))?;
         }
-        let oidc = self.oidc.config(file.take_oidc(), source, &read)?;
-        let etcd = self.etcd.config(file, source, &read)?;
+        let oidc = self.oidc.config(file, &read)?;
+        let etcd = self.etcd.config(file, &read)?;
         if etcd.is_some() && quota.is_some() {
             return Err("--quota-bytes is for the embedded store; set etcd's --quota-backend-bytes instead".to_owned());
         }
@@ -90,16 +88,16 @@ impl OptionArgs {
             quota_bytes: quota.map(|setting| setting.read(bytes)).transpose()?,
             max_requests_in_flight: in_flight.map(|setting| setting.read(requests)).transpose()?,
             admission_plugins: plugins.map(|setting| setting.read(str::parse)).transpose()?.unwrap_or_default(),
-            encryption_key_file: one(self.encryption_key_file, file.encryption_key_file.take()).map(|file| file.value),
+            encryption_key_file: file.one(self.encryption_key_file, "encryption-key-file").map(|file| file.value),
             aws: None,
             scheduler,
             scheduler_fingerprint,
-            failover: self.failover.settings(file, source)?,
-            snapshots: self.snapshots.schedule(file, source)?,
-            audit: self.audit.config(file, source, &read)?,
+            failover: self.failover.settings(file)?,
+            snapshots: self.snapshots.schedule(file)?,
+            audit: self.audit.config(file, &read)?,
             disabled,
             ingress_hostname: ingress.map(|setting| setting.read(host_name)).transpose()?,
-            issuer: self.issuer.config(file, source, oidc.as_ref())?,
+            issuer: self.issuer.config(file, oidc.as_ref())?,
             oidc,
             build: Build::default(),
         })

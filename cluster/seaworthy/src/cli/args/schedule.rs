@@ -1,6 +1,6 @@
 //! The flags for scheduled snapshots.
 
-use crate::cli::args::config_file::{ServerFile, Setting, Source};
+use crate::cli::args::config_file::File;
 use crate::server::backup::Schedule;
 use clap::Args;
 use std::num::NonZeroUsize;
@@ -29,10 +29,10 @@ impl ScheduleArgs {
     ///
     /// # Errors
     /// Returns a one-sentence message if a setting is invalid.
-    pub fn schedule(self, file: &mut ServerFile, source: &Source) -> Result<Option<Schedule>, String> {
-        let every = Setting::of(self.snapshot_interval, file.snapshot_interval.take(), source);
-        let keep = Setting::of(self.snapshot_retention, file.snapshot_retention.take(), source);
-        let dir = Setting::of(self.snapshot_dir, file.snapshot_dir.take(), source);
+    pub fn schedule(self, file: &mut File<'_>) -> Result<Option<Schedule>, String> {
+        let every = file.one(self.snapshot_interval, "snapshot-interval");
+        let keep = file.one(self.snapshot_retention, "snapshot-retention");
+        let dir = file.one(self.snapshot_dir, "snapshot-dir");
         let Some(dir) = dir.filter(|dir| !dir.value.is_empty()) else {
             let missing = "scheduled snapshots need a directory; set --snapshot-dir";
             return every.or(keep).map_or(Ok(None), |setting| setting.read(|_| Err(missing)));
@@ -58,10 +58,11 @@ fn retention(text: &str) -> Result<NonZeroUsize, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::args::config_file::Source;
 
     fn schedule(text: &str) -> Result<Option<Schedule>, String> {
         let source = Source { path: "c.toml".to_owned(), text: text.to_owned() };
-        ScheduleArgs::default().schedule(&mut source.parse()?, &source)
+        ScheduleArgs::default().schedule(&mut source.parse::<ScheduleArgs>()?)
     }
 
     #[test]

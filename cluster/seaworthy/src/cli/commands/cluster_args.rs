@@ -1,7 +1,7 @@
 //! The flags that select the cluster for a command.
 
 use super::Failure;
-use crate::cli::args::config_file::{ServerFile, Setting};
+use crate::cli::args::ServerArgs;
 use crate::cli::commands::processes::given;
 use crate::cli::commands::up::default_dir;
 use crate::cli::console::{kubeconfig_variable, read};
@@ -42,8 +42,8 @@ impl ClusterArgs {
     /// Returns the specified data directory, which need not exist, or else the only default one that exists.
     pub async fn data_dir(&self) -> Result<String, Failure> {
         let given = given(self.config.as_deref()).map_err(Failure::Usage)?;
-        let file: ServerFile = given.source.parse().map_err(Failure::Usage)?;
-        if let Some(named) = Setting::of(self.data_dir.clone(), file.data_dir, &given.source) {
+        let mut file = given.source.parse::<ServerArgs>().map_err(Failure::Usage)?;
+        if let Some(named) = file.one(self.data_dir.clone(), "data-dir") {
             return Ok(named.value);
         }
         let [data_home, home] = given.homes;

@@ -2,7 +2,7 @@
 
 use crate::agent::AgentProcessError;
 use crate::agent::process::{AgentProcess, AgentProcessConfig};
-use crate::cli::args::config_file::{AgentFile, ServerFile, Setting, Source};
+use crate::cli::args::config_file::{Setting, Source};
 use crate::cli::args::containers::Containers;
 use crate::cli::args::server_addresses::{self, address, named};
 use crate::cli::args::{AgentArgs, ServerArgs};
@@ -60,47 +60,45 @@ pub fn server_config(
     given: &Given,
     read: impl Fn(&str) -> Result<String, String>,
 ) -> Result<ServerProcessConfig, String> {
-    let source = &given.source;
-    let mut file: ServerFile = source.parse()?;
-    let mut options = args.options.options(&mut file, source, &read)?;
-    options.aws = args.aws.settings(&mut file, source)?;
+    let mut file = given.source.parse::<ServerArgs>()?;
+    let mut options = args.options.options(&mut file, &read)?;
+    options.aws = args.aws.settings(&mut file)?;
     if options.aws.as_ref().is_some_and(|aws| aws.discovery_bucket.is_some()) && options.issuer.issuers.is_empty() {
         return Err("--aws-discovery-bucket needs the bucket's public URL as --service-account-issuer".to_owned());
     }
-    let one = |flag, file| Setting::of(flag, file, source);
-    let scalar = |flag, file| Setting::of(flag, file, source);
-    let servers = Setting::all(args.servers, file.server, source);
+    let servers = file.all(args.servers, "server");
     let servers: Vec<Named> = servers.iter().map(|setting| setting.read(named)).collect::<Result<_, _>>()?;
-    let address = one(args.address, file.address).map(|setting| setting.read(server_addresses::own)).transpose()?;
+    let address = file.one(args.address, "address").map(|setting| setting.read(server_addresses::own)).transpose()?;
     if address.is_some() && !servers.is_empty() {
         return Err("--address and --server both give this server's addresses; set only one of them".to_owned());
     }
-    let join = Setting::all(args.join, file.join, source);
-    let pods = one(args.pod_cidr, file.pod_cidr).map(|setting| setting.read(str::parse::<PodRange>)).transpose()?;
-    let services = one(args.service_cidr, file.service_cidr).map(|setting| setting.read(str::parse)).transpose()?;
+    let join = file.all(args.join, "join");
+    let pods = file.one(args.pod_cidr, "pod-cidr").map(|setting| setting.read(str::parse::<PodRange>)).transpose()?;
+    let services = file.one(args.service_cidr, "service-cidr").map(|setting| setting.read(str::parse)).transpose()?;
     let format =
-        scalar(args.store_format, file.store_format).map(|setting| setting.read(str::parse::<Format>)).transpose()?;
+        file.one(args.store_format, "store-format").map(|setting| setting.read(str::parse::<Format>)).transpose()?;
     if options.etcd.is_some() && (format.is_some() || options.aws.as_ref().is_some_and(|aws| aws.bucket.is_some())) {
         return Err(
             "--store-format and --aws-bucket need the embedded store; leave them out with --etcd-endpoints".to_owned()
         );
     }
-    let names = Setting::all(args.tls_names, file.tls_name, source);
-    Ok(ServerProcessConfig {
-        data_dir: data_dir(one(args.data_dir, file.data_dir), given, "server")?,
-        name: one(args.name, file.name).map(|setting| setting.value),
+    let names = file.all(args.tls_names, "tls-name");
+    let config = ServerProcessConfig {
+        data_dir: data_dir(file.one(args.data_dir, "data-dir"), given, "server")?,
+        name: file.one(args.name, "name").map(|setting| setting.value),
         servers,
         address,
         join: join.iter().map(|setting| setting.read(server_addresses::url)).collect::<Result<_, _>>()?,
-        listen: one(args.listen, file.listen).map(|setting| setting.value),
-        listen_peer: one(args.listen_peer, file.listen_peer).map(|setting| setting.value),
+        listen: file.one(args.listen, "listen").map(|setting| setting.value),
+        listen_peer: file.one(args.listen_peer, "listen-peer").map(|setting| setting.value),
         names: names.into_iter().map(|setting| setting.value).collect(),
         pods,
         services,
-        token: token(one(args.token_file, file.token_file), given, read)?,
+        token: token(file.one(args.token_file, "token-file"), given, read)?,
         store_format: format.unwrap_or(Format::LATEST),
         options,
-    })
+    };
+    file.finish().map(|()| config)
 }
 
 /// Returns the cluster that was prepared for a new server, if there is one.
@@ -125,50 +123,31 @@ pub fn agent_config(
     given: &Given,
     read: impl Fn(&str) -> Result<String, String>,
 ) -> Result<AgentProcessConfig, String> {
-    let source = &given.source;
-    let mut file: AgentFile = source.parse()?;
-    let registration = args.registration.registration(&mut file, source)?;
-    let aws = args.aws.settings(&mut file, source)?;
-    let one = |flag, file| Setting::of(flag, file, source);
-    let node = one(args.node, file.node).map(|setting| setting.value).or(aws.is_some().then(String::new));
+    let mut file = given.source.parse::<AgentArgs>()?;
+    let registration = args.registration.registration(&mut file)?;
+    let aws = args.aws.settings(&mut file)?;
+    let node = file.one(args.node, "node").map(|setting| setting.value).or(aws.is_some().then(String::new));
     let node = node.ok_or("the node's name is missing: set --node, or node in the configuration file")?;
-    let servers = Setting::all(args.servers, file.server, source);
+    let servers = file.all(args.servers, "server");
     let servers: Vec<String> = servers.iter().map(|setting| setting.read(address)).collect::<Result<_, _>>()?;
     if servers.is_empty() {
         return Err("no API server is given: set --server, or server in the configuration file".to_owned());
     }
-    let ip = one(args.ip, file.ip).map(|setting| setting.read(str::parse::<IpAddr>)).transpose()?;
-    let pods = one(args.pod_cidr, file.pod_cidr).map(|setting| setting.read(str::parse::<PodRange>)).transpose()?;
-    let services = service_cidr(one(args.service_cidr, file.service_cidr))?;
-    let all = |flags, file| Setting::all(flags, file, source);
-    let containers = Containers {
-        runtime: one(args.containers.runtime, file.runtime),
-        registry_mirrors: all(args.containers.registry_mirrors, file.registry_mirror),
-        registry_authorities: all(args.containers.registry_authorities, file.registry_ca),
-        image_archives: all(args.containers.image_archives, file.image_archive),
-        containerd_configs: all(args.containers.containerd_configs, file.containerd_config),
-        provider_config: one(args.containers.provider_config, file.image_credential_provider_config),
-        provider_bin_dir: one(args.containers.provider_bin_dir, file.image_credential_provider_bin_dir),
-        root_dir: one(args.containers.root_dir, file.root_dir),
-        pod_network: one(args.containers.pod_network, file.pod_network),
-        service_proxy: one(args.containers.service_proxy, file.service_proxy),
-        unreachable_nodes: one(args.containers.unreachable_nodes, file.unreachable_nodes),
-        ingress_trusted_proxy: all(args.containers.ingress_trusted_proxy, file.ingress_trusted_proxy),
-        ingress_proxy_protocol: all(args.containers.ingress_proxy_protocol, file.ingress_proxy_protocol),
-        ingress_access_log: one(args.containers.ingress_access_log, file.ingress_access_log),
-        stub_zones: all(args.containers.stub_zones, file.stub_zone),
-        node_settings: all(args.containers.node_settings, file.node_setting),
-    };
-    Ok(AgentProcessConfig {
-        data_dir: data_dir(one(args.data_dir, file.data_dir), given, "agent")?,
+    let ip = file.one(args.ip, "ip").map(|setting| setting.read(str::parse::<IpAddr>)).transpose()?;
+    let pods = file.one(args.pod_cidr, "pod-cidr").map(|setting| setting.read(str::parse::<PodRange>)).transpose()?;
+    let services = service_cidr(file.one(args.service_cidr, "service-cidr"))?;
+    let containers = Containers::new(args.containers, &mut file);
+    let config = AgentProcessConfig {
+        data_dir: data_dir(file.one(args.data_dir, "data-dir"), given, "agent")?,
         ip,
         runtime: RuntimeConfig { pods: pods.unwrap_or(PodRange::real()), services, ..containers.config()? },
         node,
         aws,
         servers,
-        token: token(one(args.token_file, file.token_file), given, read)?,
+        token: token(file.one(args.token_file, "token-file"), given, read)?,
         registration,
-    })
+    };
+    file.finish().map(|()| config)
 }
 
 /// Checks whether this machine can be a node with real containers, and prints any problems.
@@ -201,8 +180,8 @@ pub async fn check(mut args: AgentArgs, given: &Given) -> Result<bool, String> {
 /// # Errors
 /// Returns a one-sentence message if the removal is incomplete.
 pub async fn uninstall(args: AgentArgs, given: &Given) -> Result<(), String> {
-    let file: AgentFile = given.source.parse()?;
-    let dir = data_dir(Setting::of(args.data_dir, file.data_dir, &given.source), given, "agent")?;
+    let mut file = given.source.parse::<AgentArgs>()?;
+    let dir = data_dir(file.one(args.data_dir, "data-dir"), given, "agent")?;
     let ended = crate::agent::uninstall_node(&dir).await.map_err(|error| error.to_string())?;
     say(&format!("removed the node in {dir}, with {ended} pods")).map_err(|error| error.to_string())
 }
@@ -301,6 +280,7 @@ fn failed(error: &ServerProcessError) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::args::config_file::settable;
 
     fn given(file: &str) -> Given {
         Given {
@@ -330,6 +310,21 @@ mod tests {
             (config.data_dir.as_str(), config.pods.unwrap().to_string().as_str()),
             ("/home/a/.local/share/seaworthy-server", "127.9.0.0/16")
         );
+    }
+
+    #[test]
+    fn each_flag_that_takes_a_value_is_read_from_a_file() {
+        fn check<A: clap::Args>(required: &[(&str, &str)], error: impl Fn(&str) -> Option<String>) {
+            for (name, flag) in settable(&A::augment_args(clap::Command::new(""))) {
+                let value = if matches!(flag.get_action(), clap::ArgAction::Append) { "['x']" } else { "'x'" };
+                let lines = required.iter().copied().filter(|(other, _)| *other != name).chain([(name, value)]);
+                let file: String = lines.map(|(name, value)| format!("{name} = {value}\n")).collect();
+                assert!(!error(&file).unwrap_or_default().contains("only as a flag"), "{name}");
+            }
+        }
+        check::<ServerArgs>(&[], |file| server(file).err());
+        let agent = |file: &str| agent_config(AgentArgs::default(), &given(file), |_| Err(String::new())).err();
+        check::<AgentArgs>(&[("node", "'n1'"), ("server", "['a:1']")], agent);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::output::{OutputArgs, size};
 use super::{ClusterArgs, Failure};
-use crate::cli::args::config_file::{ServerFile, Setting};
+use crate::cli::args::ServerArgs;
 use crate::cli::args::etcd::EtcdArgs;
 use crate::cli::commands::processes::{TOKEN_VARIABLE, given};
 use crate::cli::console::{read, say};
@@ -111,25 +111,27 @@ async fn save(args: SaveArgs) -> Result<Verified, Failure> {
     }
     let source = given(args.cluster.config.as_deref()).map_err(Failure::Usage)?.source;
     let etcd =
-        source.parse().and_then(|mut file| args.etcd.config(&mut file, &source, read)).map_err(Failure::Usage)?;
+        source.parse::<ServerArgs>().and_then(|mut file| args.etcd.config(&mut file, read)).map_err(Failure::Usage)?;
     Ok(backup::save_offline(&args.cluster.data_dir().await?, etcd.as_ref(), &args.file).await?)
 }
 
 async fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let given = given(args.config.as_deref()).map_err(Failure::Usage)?;
-    let mut file: ServerFile = given.source.parse().map_err(Failure::Usage)?;
-    let etcd = args.etcd.config(&mut file, &given.source, read).map_err(Failure::Usage)?;
-    let value = |flag, file| Setting::of(flag, file, &given.source).map(|setting| setting.value);
-    let data_dir = value(args.data_dir, file.data_dir)
+    let mut file = given.source.parse::<ServerArgs>().map_err(Failure::Usage)?;
+    let etcd = args.etcd.config(&mut file, read).map_err(Failure::Usage)?;
+    let data_dir = file
+        .one(args.data_dir, "data-dir")
+        .map(|it| it.value)
         .ok_or_else(|| Failure::Usage("name the data directory to create with --data-dir".to_owned()))?;
-    let token_file = value(args.snapshot.token_file, file.token_file.filter(|_| given.token.is_none()));
+    let listed = file.one(None, "token-file").filter(|_| given.token.is_none());
+    let token_file = args.snapshot.token_file.or(listed.map(|it| it.value));
     let tokens = tokens(token_file, given.token).map_err(Failure::Usage)?;
     if tokens.is_empty() {
         return Err(Failure::Usage(format!(
             "a restore needs the server token of the snapshot's time; set --token-file or {TOKEN_VARIABLE}"
         )));
     }
-    let key_file = value(args.encryption_key_file, file.encryption_key_file);
+    let key_file = file.one(args.encryption_key_file, "encryption-key-file").map(|it| it.value);
     let target = Target { data_dir: &data_dir, key_file: key_file.as_deref(), etcd: etcd.as_ref(), force: args.force };
     let Restored { snapshot, cluster, asked, is_up, pods, services } =
         backup::restore(&args.snapshot.file, &tokens, target).await?;

@@ -1,7 +1,7 @@
 //! The command `seaworthy up`, and the command `reset`, which uses its data directory.
 
 use crate::cli::args::UpArgs;
-use crate::cli::args::config_file::{AgentFile, ServerFile, Source};
+use crate::cli::args::config_file::File;
 use crate::cli::args::containers::Containers;
 use crate::cli::console::{FAILED, USAGE, ended, fail, say};
 use crate::server::ServerProcessError;
@@ -31,7 +31,7 @@ pub fn up_config(
     check_open_files(args.hollow_nodes.unwrap_or(0), rt::open_files_limit())?;
     let (pods, listen) =
         if runtime.is_real() { (PodRange::real(), "0.0.0.0:6443") } else { (PodRange::default(), "127.0.0.1:6443") };
-    let options = args.options.options(&mut ServerFile::default(), &Source::default(), read)?;
+    let options = args.options.options(&mut File::default(), read)?;
     Ok(UpConfig {
         listen: args.listen.map_or(listen.to_owned(), |listen| listen.to_string()),
         names: args.names,
@@ -39,7 +39,7 @@ pub fn up_config(
         pods: args.pod_cidr.unwrap_or(pods),
         services: args.service_cidr.unwrap_or_default(),
         runtime,
-        registration: args.registration.registration(&mut AgentFile::default(), &Source::default())?,
+        registration: args.registration.registration(&mut File::default())?,
         kubeconfig: args.kubeconfig,
         options,
         data_dir,

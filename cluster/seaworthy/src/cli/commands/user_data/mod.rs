@@ -10,7 +10,6 @@
 //!
 //! **Invariant:** the file fits into the user data of EC2, which has 16 KiB (`the_file_is_valid_and_fits`).
 
-use crate::cli::args::config_file::{AgentFile, Source};
 use crate::cli::args::containers::Containers;
 use crate::cli::args::node::NodeArgs;
 use crate::cli::args::{RuntimeArgs, UserDataArgs, node_labels};
@@ -196,7 +195,7 @@ fn node_settings_toml(args: &UserDataArgs) -> Result<String, String> {
     let cloud = cloud_provider.clone().map(|name| ("cloud-provider", name));
     let text = settings(cloud.as_slice(), &[("node-taint", node_taints.clone())]);
     let node = NodeArgs { node_taints, cloud_provider, ..NodeArgs::default() };
-    node.registration(&mut AgentFile::default(), &Source::default()).map(|_| text)
+    node.registration(&mut <_>::default()).map(|_| text)
 }
 
 /// Returns the settings of the container runtime.
