@@ -3,14 +3,16 @@
 //! Tests share one cluster, each in a namespace of its own; the last test that drops it stops everything. A test that
 //! kills processes has a cluster of its own.
 
-use crate::machine::{FULL_MACHINE, archives, copy_kubeconfig, needs_containers, until};
+use crate::machine::{FULL_MACHINE, archives, copy_kubeconfig, needs_containers};
+use needs::processes::{Directory, Process, free_ports, run, shell, until};
 use std::collections::BTreeSet;
-use std::fs::{self, File, OpenOptions};
-use std::net::{TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::fs;
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
 use std::sync::{Arc, Condvar, Mutex, Weak};
-use std::thread;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_seaworthy");
 
 /// Images of the examples, as `images.sh` names its files, with the names that registries have for them.
 const IMAGES: [(&str, &str); 4] = [
@@ -25,11 +27,11 @@ const REGISTRY: [&str; 2] = ["docker-registry", "skopeo"];
 
 /// The cluster and the registry that all tests share. Dropping it stops them.
 pub struct Shared {
-    pub dir: PathBuf,
     pub registry: u16,
     arguments: String,
-    server: Mutex<Option<Child>>,
-    docker_registry: Child,
+    server: Mutex<Option<Process>>,
+    _docker_registry: Process,
+    pub dir: Directory,
     /// The last field, so that it is released after everything else has stopped.
     _range: AddressRange,
 }
@@ -104,10 +106,8 @@ impl Cluster {
             fs::create_dir_all(&home).unwrap();
             copy_kubeconfig(&self.shared.dir.join("data/kubeconfig"), &config, &self.namespace);
         }
-        let mut command = Command::new("sh");
-        command.args(["-c", line]).current_dir(&home).stdin(Stdio::null());
-        command.env("KUBECONFIG", config).env("HOME", &home).env("NAMESPACE", &self.namespace);
-        command.env("SEAWORTHY", env!("CARGO_BIN_EXE_seaworthy"));
+        let mut command = shell(line, &home, &config);
+        command.env("NAMESPACE", &self.namespace).env("SEAWORTHY", PROGRAM);
         command.env("EXAMPLES", concat!(env!("CARGO_MANIFEST_DIR"), "/../../workloads/examples"));
         command.env("SCRIPTS", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/containers"));
         command.env("REGISTRY", format!("127.0.0.1:{}", self.shared.registry));
@@ -116,10 +116,7 @@ impl Cluster {
 
     /// Runs a command, which must succeed, and returns its output.
     pub fn check(&self, line: &str) -> String {
-        let Output { status, stdout, stderr } = self.command(line).output().unwrap();
-        let (out, errors) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
-        assert!(status.success(), "{line}: {status}\n{out}{errors}");
-        out.into_owned()
+        run(&mut self.command(line)).unwrap_or_else(|why| panic!("{line}: {why}"))
     }
 }
 
@@ -134,65 +131,46 @@ impl Shared {
     /// Starts a cluster whose pods and Services have addresses that begin with 10, and then `number` or ten less.
     fn start(name: &str, number: u8, flags: &str, prepare: impl FnOnce(&Path)) -> Self {
         let _range = AddressRange::claim(number);
-        let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("containers-{name}-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
+        let dir = Directory::new(env!("CARGO_TARGET_TMPDIR"), &format!("containers-{name}"));
         prepare(&dir);
-        let [registry, api] = free_ports();
-        let docker_registry = serve_images(&dir, registry);
+        let ports = free_ports(std::process::id().wrapping_mul(101).wrapping_add(number.into()), 2);
+        let [registry, api] = ports.try_into().unwrap();
+        let _docker_registry = serve_images(&dir, registry);
         // These settings keep other clusters on this machine untouched.
         let arguments = format!(
-            "up --runtime containerd --data-dir data --root-dir kubelet --listen 0.0.0.0:{api} \
+            "--runtime containerd --data-dir data --root-dir kubelet --listen 0.0.0.0:{api} \
              --pod-cidr 10.{number}.0.0/16 --service-cidr 10.{}.0.0/16 \
              --registry-mirror docker.io=http://127.0.0.1:{registry} {FULL_MACHINE} {flags}",
             number - 10
         );
-        let shared = Self { dir, registry, arguments, server: Mutex::default(), docker_registry, _range };
+        let shared = Self { dir, registry, arguments, server: Mutex::default(), _docker_registry, _range };
         shared.restart();
         shared
     }
 
     /// Kills the server and the agent as `kill -9` does; containers continue to run.
     pub fn kill(&self) {
-        if let Some(mut server) = rt::lock(&self.server).take() {
-            server.kill().unwrap();
-            server.wait().unwrap();
-        }
+        *rt::lock(&self.server) = None;
     }
 
     /// Starts the same command again. The node is ready when this returns.
     pub fn restart(&self) {
-        let path = self.dir.join("up.log");
-        let before = fs::metadata(&path).map_or(0, |log| log.len() as usize);
-        let log = OpenOptions::new().create(true).append(true).open(&path).unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_seaworthy"));
-        command.args(self.arguments.split_whitespace()).current_dir(&self.dir).stdin(Stdio::null());
-        let child = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
-        *rt::lock(&self.server) = Some(child);
-        until("the node", || {
-            let printed = fs::read_to_string(&path).unwrap();
-            printed[before..].contains("again to resume it.").then_some(()).ok_or(printed)
-        });
+        *rt::lock(&self.server) = Some(Process::up(PROGRAM, &self.dir, &self.arguments));
     }
 }
 
 impl Drop for Shared {
     fn drop(&mut self) {
         self.kill();
-        let _ = self.docker_registry.kill();
-        let _ = self.docker_registry.wait();
         // Stops everything that the node has started.
-        let mut command = Command::new(env!("CARGO_BIN_EXE_seaworthy"));
-        let removed = command.args(["reset", "--data-dir", "data"]).current_dir(&self.dir).output();
-        if thread::panicking() {
-            eprintln!("the node's directory is {}: {removed:?}", self.dir.display());
-        } else {
-            let _ = fs::remove_dir_all(&self.dir);
+        if let Err(why) = run(Command::new(PROGRAM).args(["reset", "--data-dir", "data"]).current_dir(&*self.dir)) {
+            eprintln!("cannot stop the containers: {why}");
         }
     }
 }
 
 /// Serves the examples' images at a port of the loopback interface.
-fn serve_images(dir: &Path, port: u16) -> Child {
+fn serve_images(dir: &Path, port: u16) -> Process {
     let archives = archives();
     let config = dir.join("registry.yml");
     let root = dir.join("registry");
@@ -201,10 +179,7 @@ fn serve_images(dir: &Path, port: u16) -> Child {
         root.display()
     );
     fs::write(&config, text).unwrap();
-    let log = File::create(dir.join("registry.log")).unwrap();
-    let mut command = Command::new("docker-registry");
-    command.arg("serve").arg(&config).stdin(Stdio::null());
-    let child = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
+    let registry = Process::start(Command::new("docker-registry").arg("serve").arg(&config), &dir.join("registry.log"));
     until("the registry", || TcpStream::connect(("127.0.0.1", port)).map(drop).map_err(|error| error.to_string()));
     for (file, name) in IMAGES {
         // The registry sometimes loses an upload that it has just accepted.
@@ -212,14 +187,8 @@ fn serve_images(dir: &Path, port: u16) -> Child {
             let mut copy = Command::new("skopeo");
             copy.args(["copy", "--quiet", "--insecure-policy", "--dest-tls-verify=false"]);
             copy.arg(format!("docker-archive:{}", archives.join(format!("{file}.tar")).display()));
-            let copied = copy.arg(format!("docker://127.0.0.1:{port}/{name}")).output().unwrap();
-            if copied.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&copied.stderr).into_owned()) }
+            run(copy.arg(format!("docker://127.0.0.1:{port}/{name}")))
         });
     }
-    child
-}
-
-fn free_ports<const N: usize>() -> [u16; N] {
-    let held = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    held.map(|listener| listener.local_addr().unwrap().port())
+    registry
 }

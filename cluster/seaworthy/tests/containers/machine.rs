@@ -1,13 +1,8 @@
-//! Machine requirements and wait helpers for tests with real containers.
+//! What tests with real containers need of the machine.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
-use std::thread;
-use std::time::{Duration, Instant};
-
-/// Starting containerd takes a second, but compilers may be running on the same machine.
-const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Settings that disable evictions, because a machine that runs builds has little memory and disk space left.
 pub const FULL_MACHINE: &str = "--node-setting evictionHard.memory.available=0% --node-setting \
@@ -42,16 +37,4 @@ pub fn copy_kubeconfig(from: &Path, to: &Path, namespace: &str) {
     let named = text.replacen("    user:", &format!("    namespace: {namespace}\n    user:"), 1);
     assert_ne!(named, text, "the kubeconfig has another form");
     std::fs::write(to, named).unwrap();
-}
-
-/// Waits until `attempt` succeeds, and returns its result.
-pub fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let began = Instant::now();
-    loop {
-        match attempt() {
-            Ok(found) => return found,
-            Err(why) => assert!(began.elapsed() < READY_TIMEOUT, "{what}: {why}"),
-        }
-        thread::sleep(Duration::from_millis(50));
-    }
 }

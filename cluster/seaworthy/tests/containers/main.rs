@@ -20,7 +20,7 @@ mod session;
 mod settings;
 
 use cluster::Cluster;
-use machine::until;
+use needs::processes::until;
 
 /// Defines tests that play `sessions/NAME.txt`.
 macro_rules! sessions {

@@ -7,6 +7,7 @@ use crate::host::{self, Process, Simulation, block_on, until};
 use api::ObjectExt;
 use api::core::v1::{ConfigMap, Node};
 use client::{Client, ClientConfig, JSON, ListOptions, MERGE_PATCH, Method};
+use needs::processes::Directory;
 use rt::time::Instant;
 use seaworthy::PodRange;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,13 +29,13 @@ pub struct Cluster {
     /// The program for later starts and commands.
     pub program: PathBuf,
     pub pods: PodRange,
-    dir: PathBuf,
     ip: Ipv4Addr,
     /// Keeps other tests from taking the address of a real cluster.
     _claim: Option<TcpListener>,
     _simulation: Option<Simulation>,
     /// The last process of each name, with its arguments.
     processes: BTreeMap<String, (Process, String)>,
+    dir: Directory,
 }
 
 /// The result of a command.
@@ -60,12 +61,10 @@ impl Cluster {
     }
 
     fn at(test: &str, ip: Ipv4Addr, pods: PodRange, claim: Option<TcpListener>) -> Self {
-        let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("cluster-{test}-{}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
         Self {
             program: env!("CARGO_BIN_EXE_seaworthy").into(),
             pods,
-            dir: dir.canonicalize().unwrap(),
+            dir: Directory::new(env!("CARGO_TARGET_TMPDIR"), &format!("cluster-{test}")),
             ip,
             _simulation: claim.is_none().then(Simulation::start),
             _claim: claim,
@@ -330,9 +329,6 @@ impl Drop for Cluster {
                 let end: Vec<&str> = log.lines().skip(log.lines().count().saturating_sub(15)).collect();
                 eprintln!("--- {}.log\n{}", self.path(&name).display(), end.join("\n"));
             }
-        }
-        if !thread::panicking() {
-            let _ = fs::remove_dir_all(&self.dir);
         }
     }
 }

@@ -1,23 +1,17 @@
 //! Three servers and two agents, each a process, that kubectl uses.
 
-use crate::cluster::{Process, free_ports, place};
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
-
-/// A leader is elected within two seconds and Leases expire after fifteen, but compilers may be running on the same
-/// machine.
-const TIMEOUT: Duration = Duration::from_secs(120);
+use crate::cluster::{PROGRAM, place};
+use needs::processes::{Directory, Process, free_ports, run, shell, until};
+use std::path::Path;
+use std::process::Command;
 
 /// Servers `s1` to `s3` and agents `n1`, `n2`. Dropping it kills them; the directory stays if the test fails.
 pub struct Three {
-    dir: PathBuf,
     servers: String,
     apis: Vec<u16>,
     pods: String,
     processes: Vec<Option<Process>>,
+    dir: Directory,
 }
 
 impl Three {
@@ -32,11 +26,7 @@ impl Three {
             Self { dir, servers, apis: ports[3..].to_vec(), pods, processes: (0..5).map(|_| None).collect() };
         for server in 0..3 {
             three.start_server(server);
-            let begun = Instant::now();
-            while !three.dir.join("s1/agent-token").exists() {
-                assert!(begun.elapsed() < TIMEOUT, "s1 makes no token");
-                thread::sleep(Duration::from_millis(5));
-            }
+            until("the token of s1", || three.dir.join("s1/agent-token").metadata().map_err(|it| it.to_string()));
         }
         for agent in 0..2 {
             let [first, second] = [three.apis[agent], three.apis[agent + 1]];
@@ -45,7 +35,7 @@ impl Three {
                 "agent --node n{node} --data-dir n{node} --server 127.0.0.1:{first} --server 127.0.0.1:{second} \
                  --token-file s1/agent-token"
             );
-            three.processes[3 + agent] = Some(Process::start(&three.dir, &format!("n{node}"), &arguments));
+            three.processes[3 + agent] = Some(three.process(&format!("n{node}"), &arguments));
         }
         three.until(0, "kubectl wait --for=condition=Ready node/n1 node/n2 --timeout=10s");
         three
@@ -58,7 +48,12 @@ impl Three {
         if server > 0 {
             arguments += " --token-file s1/server-token";
         }
-        self.processes[server] = Some(Process::start(&self.dir, &name, &arguments));
+        self.processes[server] = Some(self.process(&name, &arguments));
+    }
+
+    fn process(&self, name: &str, arguments: &str) -> Process {
+        let log = self.dir.join(format!("{name}.log"));
+        Process::start(Command::new(PROGRAM).args(arguments.split_whitespace()).current_dir(self.dir()), &log)
     }
 
     /// Kills a server as `kill -9` does.
@@ -68,23 +63,16 @@ impl Three {
 
     /// Runs a command with the API server of one of the servers. Returns its output, or `None` if it fails.
     pub fn ask(&self, server: usize, line: &str) -> Option<String> {
-        let mut command = Command::new("sh");
-        command.args(["-c", line]).current_dir(&self.dir).stdin(Stdio::null()).env("HOME", &self.dir);
-        command.env("KUBECONFIG", self.dir.join(format!("s{}/kubeconfig", server + 1)));
-        let output = command.output().unwrap();
-        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+        self.run(server, line).ok()
+    }
+
+    fn run(&self, server: usize, line: &str) -> Result<String, String> {
+        run(&mut shell(line, &self.dir, &self.dir.join(format!("s{}/kubeconfig", server + 1))))
     }
 
     /// Repeats a command until it succeeds, and returns its output.
     pub fn until(&self, server: usize, line: &str) -> String {
-        let begun = Instant::now();
-        loop {
-            if let Some(out) = self.ask(server, line) {
-                return out;
-            }
-            assert!(begun.elapsed() < TIMEOUT, "{line}: it does not come to succeed by s{}", server + 1);
-            thread::sleep(Duration::from_millis(100));
-        }
+        until(&format!("{line}, through s{}", server + 1), || self.run(server, line))
     }
 
     /// Returns the running server that leads the store.
@@ -93,28 +81,12 @@ impl Three {
             let view = self.ask(*server, "kubectl get --raw /debug/view");
             view.is_some_and(|view| view.contains("\"role\":\"Leader\""))
         };
-        let begun = Instant::now();
-        loop {
-            if let Some(leader) = (0..3).filter(|server| self.processes[*server].is_some()).find(leads) {
-                return leader;
-            }
-            assert!(begun.elapsed() < TIMEOUT, "nobody leads");
-        }
+        let running = || (0..3).filter(|server| self.processes[*server].is_some());
+        until("a leader", || running().find(leads).ok_or_else(|| "nobody leads".to_owned()))
     }
 
     /// Returns the directory with the files of all processes.
     pub fn dir(&self) -> &Path {
         &self.dir
-    }
-}
-
-impl Drop for Three {
-    fn drop(&mut self) {
-        self.processes.clear();
-        if thread::panicking() {
-            eprintln!("the cluster's directory is {}", self.dir.display());
-        } else {
-            fs::remove_dir_all(&self.dir).unwrap();
-        }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, address, start_agent};
 use crate::handover::gateways;
-use crate::machine::until;
+use needs::processes::until;
 
 #[test]
 #[ignore = "needs root, containerd and kubectl"]

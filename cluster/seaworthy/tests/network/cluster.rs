@@ -11,11 +11,12 @@
 //! clusters on this machine, since no host is connected to it.
 
 use crate::host::Host;
-use crate::machine::{FULL_MACHINE, archives, copy_kubeconfig, needs_containers, until};
+use crate::machine::{FULL_MACHINE, archives, copy_kubeconfig, needs_containers};
+use needs::processes::{run, until};
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 use std::thread;
 use std::time::Instant;
@@ -111,11 +112,7 @@ impl Shared {
 
     /// Runs a command for an administrator, and returns its output, or that of a command that failed.
     fn kubectl(&self, line: &str) -> Result<String, String> {
-        let mut command = self.outside_shell(line);
-        let Output { status, stdout, stderr } =
-            command.env("KUBECONFIG", self.dir.join("s1/kubeconfig")).output().unwrap();
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        if status.success() { Ok(text(&stdout)) } else { Err(text(&stdout) + &text(&stderr)) }
+        run(self.outside_shell(line).env("KUBECONFIG", self.dir.join("s1/kubeconfig")))
     }
 
     /// Returns a shell command that runs on this machine, but in the network of the host outside the cluster.
@@ -249,11 +246,10 @@ impl Cluster {
     /// Runs a command, and returns its output, or that of a command that failed.
     pub fn run(&self, line: &str) -> Result<String, String> {
         let began = Instant::now();
-        let Output { status, stdout, stderr } = self.command(line).output().unwrap();
+        let output = run(&mut self.command(line));
         let first = line.lines().next().unwrap_or_default();
         println!("{:6.1} s  {}: {first}", began.elapsed().as_secs_f64(), self.namespace);
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        if status.success() { Ok(text(&stdout)) } else { Err(format!("{status}\n{}{}", text(&stdout), text(&stderr))) }
+        output
     }
 
     /// Adds a node on which no pods of other tests run. It leaves the cluster when the returned host is dropped.

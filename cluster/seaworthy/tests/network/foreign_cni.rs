@@ -1,7 +1,7 @@
 //! Nodes that leave their network to others: a CNI plugin that is installed as add-ons install theirs, or a proxy.
 
 use crate::cluster::{Cluster, start_agent_with};
-use crate::machine::until;
+use needs::processes::until;
 
 /// The addresses are neither in the Node's range nor in the cluster's, as with the AWS VPC CNI.
 const NETWORK: &str = r#"{"cniVersion": "0.4.0", "name": "add-on", "plugins": [{"type": "add-on",

@@ -2,8 +2,8 @@
 
 use crate::cluster::{Cluster, PROGRAM, address, start_agent, start_agent_of};
 use crate::host::Host;
-use crate::machine::until;
 use crate::site::Site;
+use needs::processes::until;
 
 /// Returns the PIDs of a node's gateways.
 pub fn gateways(node: &Host) -> Vec<String> {

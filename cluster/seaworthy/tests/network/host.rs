@@ -8,11 +8,12 @@
 //! A host stops when its stdin closes, however the test ends: process 1 exits, and the kernel kills all processes of
 //! the host and removes its mounts and its network.
 
+use needs::processes::run;
 use std::fs::{self, OpenOptions};
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Command, Stdio};
 
 /// Process 1 of a host. It prints its PID as seen from outside, and waits until stdin closes.
 ///
@@ -100,10 +101,7 @@ impl Host {
 
     /// Runs a command, which must succeed, and returns its output.
     pub fn check(&self, line: &str) -> String {
-        let Output { status, stdout, stderr } = self.command(line).output().unwrap();
-        let (out, errors) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
-        assert!(status.success(), "{}: {line}: {status}\n{out}{errors}", self.name);
-        out.into_owned()
+        run(&mut self.command(line)).unwrap_or_else(|why| panic!("{}: {line}: {why}", self.name))
     }
 
     /// Starts a program that runs until it or the host is stopped. Its output is appended to `HOST.NAME`.

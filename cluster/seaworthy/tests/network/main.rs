@@ -28,7 +28,7 @@ mod site;
 mod storage;
 
 use cluster::{Cluster, address, start_agent, start_agent_with};
-use machine::until;
+use needs::processes::until;
 use site::Site;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

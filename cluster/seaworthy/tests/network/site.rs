@@ -1,7 +1,7 @@
 //! A site of a few pods that receives continuous requests from a pod and from an outside host during a disruption.
 
 use crate::cluster::{Cluster, address};
-use crate::machine::until;
+use needs::processes::until;
 use std::time::Instant;
 
 /// The script that the clients run.

@@ -3,7 +3,7 @@
 
 use crate::cluster::{Cluster, start_agent};
 use crate::host::Host;
-use crate::machine::until;
+use needs::processes::until;
 use std::fs;
 
 const PLUGINS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/network/plugins");

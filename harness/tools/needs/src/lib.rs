@@ -1,9 +1,11 @@
-//! Checks that the machine has what an ignored test needs: root or programs.
+//! Checks that the machine has what an ignored test needs: root or programs. [`processes`] runs those programs.
 //!
 //! Such a test has `#[ignore = "needs ..."]`, so that `cargo test` lists it with its reason. When it is run anyway,
 //! these functions fail it with a message that says what is missing.
 //!
 //! **Invariant:** no test passes without having run (`no_test_skips_itself`).
+
+pub mod processes;
 
 use std::path::PathBuf;
 
