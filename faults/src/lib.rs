@@ -13,6 +13,7 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+mod action;
 pub mod aim;
 mod assumption;
 pub mod calls;
@@ -32,6 +33,7 @@ mod neighbour;
 mod nodes;
 mod parts;
 mod writes;
+pub use action::FaultAction;
 pub use assumption::Assumption;
 pub use calls::{CallEffect, FailingCall};
 pub use cloud::CloudFault;
@@ -41,7 +43,7 @@ pub use consequences::{
 };
 pub use draw::{Hosts, MOMENTS, Swarm, draw};
 pub use injector::{Injection, Injector};
-pub use kind::{FaultAction, Kind, Needs, Real, Row, Scope, Simulators};
+pub use kind::{Kind, Needs, Real, Row, Scope, Simulators};
 pub use lasting::lasting;
 pub use long::{Failover, prolong};
 pub use members::freeze;
