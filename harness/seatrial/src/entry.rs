@@ -63,6 +63,7 @@ fn serve_jobs() {
     campaign::serve::<trials::run::Job>();
     campaign::serve::<commands::scripts::Job>();
     campaign::serve::<commands::real::Job>();
+    campaign::serve::<commands::recovery::Round>();
     campaign::serve::<commands::bench::Job>();
     campaign::serve::<drill::suite::Job>();
     campaign::serve::<trial::Rerun>();

@@ -5,14 +5,19 @@
 //! ```
 
 use crate::commands::real::kubernetes_programs;
-use anyhow::{Context, anyhow};
+use anyhow::Context;
 use campaign::cargo;
-use campaign::{Exit, create_directory, write_file};
+use campaign::{Exit, Workers, create_directory, write_file};
 use clap::{Args, value_parser};
 use real::{Order, Plan, Runtime, System};
 use recovery::{Comparison, Run, Timeouts};
+use serde::{Deserialize, Serialize};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::{fs, thread};
+use std::time::Duration;
+
+/// Time for a round beyond its faults: to start and stop its cluster on a busy machine.
+const OVERHEAD_TIMEOUT: Duration = Duration::from_secs(1800);
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -68,62 +73,94 @@ pub fn compare(options: &Options) -> anyhow::Result<Exit> {
 /// Returns the paths of the saved runs.
 fn run_rounds(options: &Options, directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let kubernetes = System::Kubernetes { programs: kubernetes_programs(options.programs.as_deref())? };
+    let round = |system: &System, number| Round {
+        system: system.clone(),
+        is_fast: options.fast,
+        number,
+        directory: directory.to_owned(),
+    };
     // Checks the hosts before the build, which takes minutes.
-    Plan::new(&order(&kubernetes, options.fast, 1, directory))?;
+    Plan::new(&round(&kubernetes, 1).order())?;
     let program = match &options.program {
         Some(path) => fs::canonicalize(path)
             .with_context(|| format!("no program at {}; omit --program to build one", path.display()))?,
         None => cargo::build_seaworthy(&cargo::root()?)?,
     };
     let systems = [System::Seaworthy { program, etcd: None }, kubernetes];
-    let rounds =
-        (1..=options.rounds).flat_map(|round| systems.iter().map(move |it| order(it, options.fast, round, directory)));
+    let rounds = Vec::from_iter((1..=options.rounds).flat_map(|number| systems.each_ref().map(|it| round(it, number))));
+    let workers = Workers { count: usize::from(options.jobs) * systems.len(), in_process: false };
     let mut paths = Vec::new();
-    for orders in rounds.collect::<Vec<_>>().chunks(usize::from(options.jobs) * systems.len()) {
-        let plans = orders.iter().map(Plan::new).collect::<Result<Vec<_>, _>>()?;
-        let results: Vec<_> = thread::scope(|scope| {
-            let threads: Vec<_> =
-                orders.iter().zip(plans).map(|(order, plan)| scope.spawn(|| run(order, plan))).collect();
-            threads.into_iter().map(|thread| thread.join().map_err(|_| anyhow!("a run panicked"))?).collect()
-        });
+    // The systems of a round start together, so that each has the other's load beside it.
+    for rounds in rounds.chunks(workers.count) {
+        let outcomes = workers.map(rounds.to_vec()).collect::<anyhow::Result<Vec<_>>>()?;
         let advice = || format!("the comparison is incomplete; --from reports on the runs in {}", directory.display());
-        paths.extend(results.into_iter().collect::<anyhow::Result<Vec<_>>>().with_context(advice)?);
+        for outcome in outcomes {
+            paths.push(outcome.map_err(anyhow::Error::msg).with_context(advice)?);
+        }
     }
     Ok(paths)
 }
 
-fn order(system: &System, is_fast: bool, round: u32, directory: &Path) -> Order {
-    let stem = name(system, is_fast).to_lowercase().replace(", ", "-");
-    let (runtime, directory) = (Runtime::Containerd, directory.join(format!("{stem}-{round}")));
-    let mut order = Order::new(system.clone(), runtime, real::local_hosts(runtime), 1, round.into(), directory);
-    order.config.cluster.iter_mut().for_each(|cluster| cluster.fast_failover = is_fast);
-    let timeouts = if is_fast { Timeouts::Short } else { Timeouts::Default };
-    order.schedule = timeouts.schedule(round);
-    order.kinds = order.schedule.faults.iter().map(|fault| fault.kind).collect();
-    (order.config.faults_ns, order.config.calm_ns) = (timeouts.duration_ns(), 0);
-    order
+/// One round on one system.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Round {
+    system: System,
+    is_fast: bool,
+    number: u32,
+    /// The directory of all rounds.
+    directory: PathBuf,
 }
 
-fn name(system: &System, is_fast: bool) -> String {
-    let name = match system {
-        System::Seaworthy { .. } => "Seaworthy",
-        System::Kubernetes { .. } => "Kubernetes",
-    };
-    if is_fast { format!("{name}, fast") } else { name.to_owned() }
-}
-
-/// Runs a round on one system, and returns the path under which it is saved.
-fn run(order: &Order, plan: Plan) -> anyhow::Result<PathBuf> {
-    for (kind, reason) in &plan.left_out {
-        eprintln!("left out: {kind}: {reason}");
+impl Round {
+    fn name(&self) -> String {
+        let name = match self.system {
+            System::Seaworthy { .. } => "Seaworthy",
+            System::Kubernetes { .. } => "Kubernetes",
+        };
+        if self.is_fast { format!("{name}, fast") } else { name.to_owned() }
     }
-    // The hosts clean up by themselves when this process ends, so an interrupt needs no handler.
-    let (injections, probes) = rt::task::block_on(real::probe(order, plan))
-        .inspect_err(|error| eprintln!("{}: {error}", order.directory.display()))?;
-    let path = order.directory.with_extension("json");
-    let system = name(&order.system, order.config.cluster.as_ref().is_some_and(|cluster| cluster.fast_failover));
-    write_file(&path, &serde_json::to_string(&Run { system, injections, probes })?)?;
-    Ok(path)
+
+    fn timeouts(&self) -> Timeouts {
+        if self.is_fast { Timeouts::Short } else { Timeouts::Default }
+    }
+
+    fn order(&self) -> Order {
+        let directory =
+            self.directory.join(format!("{}-{}", self.name().to_lowercase().replace(", ", "-"), self.number));
+        let hosts = real::local_hosts(Runtime::Containerd);
+        let mut order = Order::new(self.system.clone(), Runtime::Containerd, hosts, 1, self.number.into(), directory);
+        order.config.cluster.iter_mut().for_each(|cluster| cluster.fast_failover = self.is_fast);
+        order.schedule = self.timeouts().schedule(self.number);
+        order.kinds = order.schedule.faults.iter().map(|fault| fault.kind).collect();
+        order.config.faults_ns = self.timeouts().duration_ns();
+        order.config.calm_ns = 0;
+        order
+    }
+}
+
+// The hosts clean up by themselves when the worker ends, so it needs no grace period.
+impl campaign::Job for Round {
+    /// The path under which the run is saved.
+    type Output = PathBuf;
+
+    const SHOWS_STDERR: bool = true;
+
+    fn run(&self) -> anyhow::Result<PathBuf> {
+        let order = self.order();
+        let plan = Plan::new(&order)?;
+        for (kind, reason) in &plan.left_out {
+            eprintln!("left out: {kind}: {reason}");
+        }
+        let (injections, probes) =
+            rt::task::block_on(real::probe(&order, plan)).with_context(|| order.directory.display().to_string())?;
+        let path = order.directory.with_extension("json");
+        write_file(&path, &serde_json::to_string(&Run { system: self.name(), injections, probes })?)?;
+        Ok(path)
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_nanos(self.timeouts().duration_ns()) + OVERHEAD_TIMEOUT
+    }
 }
 
 fn read(path: &Path) -> anyhow::Result<Run> {

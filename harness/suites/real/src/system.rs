@@ -4,7 +4,7 @@ use faults::Kind;
 use std::path::PathBuf;
 
 /// An orchestrator, with the paths of its programs on the testbed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub enum System {
     Seaworthy {
         program: PathBuf,
