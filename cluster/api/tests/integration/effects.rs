@@ -1,4 +1,7 @@
 //! Checks against `effects.txt` each field of pods, Services and workloads, and each new field of other kinds.
+//!
+//! A field that is refused or warned of is tried. For one that acts, this only checks that its module still names it;
+//! that module's tests show what it does.
 
 use crate::common::{causes, create, edited, resource, valid, warnings, yaml};
 use api::resource::Kinds;
@@ -22,13 +25,38 @@ const KINDS: [&str; 9] = [
 /// Types that controllers copy into the objects that they create.
 const COPIED: [&str; 3] = ["ObjectMeta", "PersistentVolumeClaim", "PersistentVolumeClaimSpec"];
 
+/// The effect of a field. The head of `effects.txt` describes each.
+#[derive(Clone, Copy, Debug)]
+enum Class {
+    Acts { module: &'static str },
+    Refused { value: &'static str },
+    Warned { value: &'static str },
+    Reported,
+}
+
+impl Class {
+    fn parse(text: &'static str) -> Self {
+        match text.split_once(' ').unwrap_or((text, "")) {
+            ("acts", module) => Self::Acts { module },
+            ("refused", value) => Self::Refused { value },
+            ("warned", value) => Self::Warned { value },
+            ("reported", "") => Self::Reported,
+            _ => panic!("{text} is no class"),
+        }
+    }
+
+    fn acts(&self) -> bool {
+        matches!(self, Self::Acts { .. })
+    }
+}
+
 #[test]
 fn no_field_is_silently_ignored() {
     let mut walk = Walk::default();
     for line in include_str!("effects.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let [types, class, fields] = line.split(" | ").collect::<Vec<_>>()[..] else { panic!("{line}") };
         for ty in types.split(' ') {
-            walk.classes.extend(fields.split(' ').map(|field| ((ty, field), class)));
+            walk.classes.extend(fields.split(' ').map(|field| ((ty, field), Class::parse(class))));
         }
     }
     for valid in KINDS.map(valid) {
@@ -45,7 +73,7 @@ fn no_field_is_silently_ignored() {
 
 #[derive(Default)]
 struct Walk {
-    classes: BTreeMap<(&'static str, &'static str), &'static str>,
+    classes: BTreeMap<(&'static str, &'static str), Class>,
     seen: BTreeSet<(&'static str, &'static str)>,
     sources: BTreeMap<&'static str, String>,
     wrong: BTreeSet<String>,
@@ -60,7 +88,7 @@ impl Walk {
         };
         for field in &ty.fields {
             let path = format!("{path}.{}", field.name);
-            if self.judge(valid, ty.short_name(), field, &path).starts_with("acts") {
+            if self.judge(valid, ty.short_name(), field, &path).is_some_and(|it| it.acts()) {
                 self.visit(valid, &field.kind, &path);
             }
         }
@@ -78,9 +106,9 @@ impl Walk {
             let path = format!("{path}.{}", field.name).trim_start_matches('.').to_owned();
             let has_effect = match field.since {
                 Since::Off => false,
-                _ if self.seen.contains(&key) => self.classes.get(&key).is_some_and(|it| it.starts_with("acts")),
+                _ if self.seen.contains(&key) => self.classes.get(&key).is_some_and(Class::acts),
                 Since::Always => true,
-                Since::Minor(_) => self.judge(valid, key.0, field, &path).starts_with("acts"),
+                Since::Minor(_) => self.judge(valid, key.0, field, &path).is_some_and(|it| it.acts()),
             };
             if has_effect {
                 self.visit_new(valid, &field.kind, &path, visited);
@@ -89,30 +117,32 @@ impl Walk {
     }
 
     /// Checks that a field is of its class, and returns the class.
-    fn judge(&mut self, valid: &Value, ty: &'static str, field: &Field, path: &str) -> &'static str {
+    fn judge(&mut self, valid: &Value, ty: &'static str, field: &Field, path: &str) -> Option<Class> {
         let key = (ty, field.name);
-        let unlisted = if field.since == Since::Off { "warned" } else { "in any class" };
-        let class = self.classes.get(&key).copied().unwrap_or(unlisted);
         let is_first = self.seen.insert(key);
-        let holds = match class.split_once(' ').unwrap_or((class, "")) {
-            ("acts", module) => {
+        let of_closed_gate = (field.since == Since::Off).then_some(Class::Warned { value: "" });
+        let Some(class) = self.classes.get(&key).copied().or(of_closed_gate) else {
+            self.wrong.insert(format!("{key:?} has no class"));
+            return None;
+        };
+        let holds = match class {
+            Class::Acts { module } => {
                 !is_first || reads(self.sources.entry(module).or_insert_with(|| source(module)), field.name)
             }
-            ("refused", value) => {
+            Class::Refused { value } => {
                 // As in Kubernetes, causes do not name the item of a downward API volume.
                 let cause = path.replace("downwardAPI.items[0]", "downwardAPI");
                 causes(&create(&with(valid, path, field, value))).contains(&cause.as_str())
             }
-            ("warned", value) => {
+            Class::Warned { value } => {
                 warnings(&with(valid, path, field, value)).iter().any(|it| it.starts_with(&format!("{path}: ")))
             }
-            ("reported", _) => path.starts_with("status."),
-            _ => false,
+            Class::Reported => path.starts_with("status."),
         };
         if !holds {
-            self.wrong.insert(format!("{key:?} is not: {class}"));
+            self.wrong.insert(format!("{key:?} is not {class:?}"));
         }
-        class
+        Some(class)
     }
 }
 
