@@ -46,6 +46,12 @@ impl Observed {
         }
         self.lease = lease;
     }
+
+    /// Returns the Lease if it names this process, and other candidates may still wait for it to expire.
+    pub(crate) fn own_unexpired_lease(&self, now: Duration, config: &LeaseConfig) -> Option<&Lease> {
+        let holder = self.lease.as_ref()?.spec.as_ref()?.holder_identity.as_ref()?;
+        self.lease.as_ref().filter(|_| *holder == config.identity && now < self.since + config.timing.duration)
+    }
 }
 
 /// Next action of a candidate.

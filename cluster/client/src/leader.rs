@@ -157,6 +157,8 @@ pub struct Elector {
     host: Option<String>,
     /// Number of terms that this process has given up for lack of progress since its last healthy one.
     stalls: u32,
+    /// True from the loss of a term until the other candidates have had their chance.
+    must_yield: bool,
     attempts: telemetry::Attempts,
     /// Records the end of each term, and each term that lasts.
     terms: telemetry::Attempts,
@@ -201,6 +203,7 @@ impl Elector {
             observed: Observed::default(),
             floor: 0,
             stalls: 0,
+            must_yield: false,
             host,
         }
     }
@@ -308,14 +311,17 @@ impl Elector {
     }
 
     async fn try_acquire(&mut self) -> Result<Option<HeldLease>, Error> {
-        let (namespace, name) = (&self.config.namespace, &self.config.name);
-        let read = match self.client.get::<Lease>(namespace, name).await {
+        let read = match self.client.get::<Lease>(&self.config.namespace, &self.config.name).await {
             Ok(lease) => Some(lease),
             Err(error) if error.is_not_found() => None,
             Err(error) => return Err(error),
         };
         // Recorded only once the response has arrived: noticing a change late only makes this process wait longer.
         self.observed.see(read, self.origin.elapsed());
+        if self.must_yield && self.release_late_renewal().await? {
+            return Ok(None);
+        }
+        let (namespace, name) = (&self.config.namespace, &self.config.name);
         let action = decide(&self.observed, self.origin.elapsed(), wall(), &self.config, self.floor);
         let (lease, create) = match action {
             Action::Create(lease) => (lease, true),
@@ -325,8 +331,7 @@ impl Elector {
         if self.stalls > 0 && self.client.servers().may_have_several() {
             // If another candidate takes the Lease meanwhile, the write below conflicts.
             sometimes!("a candidate that has stalled yields");
-            let poll_interval = self.config.timing.retry_period * (10 + JITTER_TENTHS) / 10;
-            sleep(head_start(&self.observed, self.stalls, poll_interval)).await;
+            self.give_head_start(self.stalls).await;
         }
         let fence = Fence { namespace: namespace.clone(), name: name.clone(), transitions: transitions(&lease) };
         // The deadline counts from before the request, because the API server may apply it at any time after that.
@@ -340,6 +345,26 @@ impl Elector {
         self.observed.see(Some(lease.clone()), self.origin.elapsed());
         let client = self.unlimited.with_leader_deadline(&fence, belief.clone());
         Ok(Some(HeldLease { lease, fence, belief, client }))
+    }
+
+    async fn give_head_start(&self, stalls: u32) {
+        let poll_interval = self.config.timing.retry_period * (10 + JITTER_TENTHS) / 10;
+        sleep(head_start(&self.observed, stalls, poll_interval)).await;
+    }
+
+    /// Releases the Lease of a lost term if a late renewal has kept it from the others, and returns whether it did.
+    async fn release_late_renewal(&mut self) -> Result<bool, Error> {
+        let lease = self.observed.own_unexpired_lease(self.origin.elapsed(), &self.config);
+        let Some(lease) = lease.map(|lease| released(lease, &self.config, wall())) else {
+            self.must_yield = false;
+            return Ok(false);
+        };
+        sometimes!("a leader that renewed too late releases its lease");
+        let lease = self.client.update(&lease).await?;
+        self.observed.see(Some(lease), self.origin.elapsed());
+        self.must_yield = false;
+        self.give_head_start(1).await;
+        Ok(true)
     }
 
     /// Renews the lease until leadership is lost, or the work has stalled.
@@ -468,6 +493,7 @@ impl Elector {
     pub(crate) async fn step_back(&mut self, end: TermEnd) {
         if end == TermEnd::Lost && self.config.takeover.is_some() && self.client.servers().may_have_several() {
             // The others wait for the Lease to expire, so a sick server would always retake it before them.
+            self.must_yield = true;
             sleep(self.config.timing.duration.saturating_sub(self.config.timing.renew_deadline)).await;
         }
         self.pause().await;
