@@ -4,7 +4,7 @@
 //! **Invariant:** no checker names a kind or an action of a fault (`checkers_name_no_single_fault`).
 
 use crate::consequences::{MILD_LOSS_PERMILLE, TOLERATED_DRIFT_PERMILLE};
-use crate::{CallEffect, Component, Cut, DiskFault, FaultAction, Kind, Target};
+use crate::{CallEffect, Component, ContainerFault, Cut, DiskFault, FaultAction, Kind, Target};
 use serde::{Deserialize, Serialize};
 
 macro_rules! assumptions {
@@ -90,6 +90,8 @@ assumptions! {
     Runtime "runtime",
     /// A ready node can create sandboxes. As in Kubernetes, a pod that gets none is not moved.
     Sandboxes "sandboxes",
+    /// The sandbox of a running pod stays alive. Otherwise, as in Kubernetes, all its containers start again.
+    LiveSandboxes "live sandboxes",
     /// A node's calls take their usual time. No alarm names a node that is only slow.
     NodeSpeed "node speed",
     /// Images can be pulled.
@@ -156,6 +158,7 @@ impl Kind {
             }
             (Sectors, Some(Call { call, .. })) => call.is_bad_sector(),
             (Sandboxes, Some(Call { call, .. })) => call.fails_sandboxes(),
+            (LiveSandboxes, Some(FaultAction::Containers { fault, .. })) => *fault == ContainerFault::SandboxCrash,
             (NodeSpeed, Some(Call { target: Target::Node(_), call })) => matches!(call.effect, CallEffect::Slow(_)),
             (Speed, Some(ClockDrift { .. } | Disk { fault: DiskFault::Slow(_), .. })) => true,
             (Speed, _) => lists(LinkQuality) || lists(Cpu),

@@ -270,7 +270,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// without a reason, and a fault of its runtime is not a reason.
     C69 "container order" Nodes Safety "Containers start in order, and are stopped for a reason."
         => Cluster(nodes::c69_order_of_containers::check)
-        assumes [Clocks Disks NoShutdown NoRestore RecordedRequests QuickPods];
+        assumes [Clocks Disks NoShutdown LiveSandboxes NoRestore RecordedRequests QuickPods];
     /// A pod is bound only where labels, taints, host ports, `ReadWriteOncePod` claims, affinity and topology spread
     /// allow. It is preempted only for a higher priority, and rejected only by a node that does not match it or lacks
     /// capacity. It stays nominated only while preemption can help it.

@@ -9,7 +9,7 @@ use crate::cluster::runs::{Run, instances};
 use crate::findings::Findings;
 use api::core::v1::{Container, PodSpec};
 use faults::Ns;
-use record::Assumption::{Clocks, Disks, NoShutdown, Processes, Runtime, WholeSteps};
+use record::Assumption::{Clocks, Disks, LiveSandboxes, NoShutdown, Processes, Runtime, WholeSteps};
 use record::Guarantee::C69;
 use record::{ClusterEvent, Guarantee, Verdict};
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ const BACKOFF_NS: Ns = 8 * SECOND_NS;
 ///
 /// Checks each first signal to a container:
 /// - Its pod is terminal, is being deleted or may be evicted (C79), or the container was changed, may have failed a
-///   probe or a hook, or is a sidecar.
+///   probe or a hook, has lost its sandbox, or is a sidecar.
 /// - A sidecar gets it only when the regular containers have exited, or the grace period is over.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C69);
@@ -100,7 +100,10 @@ impl<'a> Containers<'a> {
         let is_regular = self.spec.containers.iter().any(|it| it.name == container.name);
         let restarts_always =
             is_sidecar(container) || (is_regular && self.spec.restart_policy.as_deref() == Some("Always"));
-        let own: Vec<&Run<'_>> = earlier(container).collect();
+        // In a new sandbox, all init containers run again, and so do those that were stopped with the old one.
+        let is_repeated =
+            |it: &&Run<'_>| self.may_have_lost_sandbox(it, if is_regular { it.until_ns } else { run.from_ns });
+        let own: Vec<&Run<'_>> = earlier(container).filter(|it| !is_repeated(it)).collect();
         if !restarts_always && own.iter().any(|it| has_succeeded(it)) {
             return Some("started again after it had succeeded".to_owned());
         }
@@ -124,6 +127,7 @@ impl<'a> Containers<'a> {
             || may_be_evicted
             || self.is_changed(container, at_ns)
             || self.may_be_unhealthy(container, run, at_ns)
+            || self.may_have_lost_sandbox(run, at_ns)
         {
             return None;
         }
@@ -141,6 +145,11 @@ impl<'a> Containers<'a> {
         let has_true_clock = !self.world.is_broken_on(run.container.node, 0, at_ns, &C69.assumed(Clocks));
         (is_graceful && has_true_clock && seen_ns + SECOND_NS < ended_ns + graces.min().unwrap_or(0))
             .then(|| format!("is a sidecar and was stopped while {} still ran", running.container.name))
+    }
+
+    /// Returns whether the sandboxes of a container's node crashed between its start and this time.
+    fn may_have_lost_sandbox(&self, run: &Run<'_>, until_ns: Ns) -> bool {
+        self.world.is_broken_on(run.container.node, run.from_ns, until_ns, &C69.assumed(LiveSandboxes))
     }
 
     /// Returns whether a user had changed the container by this time.
@@ -172,7 +181,7 @@ impl<'a> Containers<'a> {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
-    use faults::Kind;
+    use faults::{ContainerFault, FaultAction, Kind, Target};
     use serde_json::{Value, json};
 
     fn pod(metadata: &Value) -> Value {
@@ -232,6 +241,19 @@ mod tests {
         };
         stopped_during(Kind::NodePause).passes(check, Guarantee::C69, 1);
         stopped_during(Kind::ContainerRuntime).flags(check, "although its pod had to run");
+    }
+
+    #[test]
+    fn only_the_crash_of_its_sandbox_lets_a_pod_start_over() {
+        let started_over = |fault| {
+            let mut history = running();
+            let action = FaultAction::Containers { target: Target::Node(0), fault };
+            history.injects(Kind::ContainerCrash, action, 8, 9).nodes = vec![0];
+            history.signals(0, "p", "main", "m1", false).exits(0, "p", "main", "m1", 0).starts(0, "p", "init", "i2");
+            history
+        };
+        started_over(ContainerFault::SandboxCrash).passes(check, Guarantee::C69, 4);
+        started_over(ContainerFault::Crash).flags(check, "again after it had succeeded");
     }
 
     #[test]
