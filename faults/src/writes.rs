@@ -62,7 +62,7 @@ impl Draw {
             9 => WrittenResource::Nodes,
             _ => WrittenResource::Any,
         };
-        let failure = match self.between(0, 8) {
+        let failure = match self.between(0, 9) {
             0..=1 => WriteFailure::Refused,
             2..=3 => WriteFailure::Lost,
             4..=5 => WriteFailure::Unanswered,
