@@ -64,6 +64,10 @@ impl Endpoints {
         !self.pools.is_empty() && self.pools.iter().all(|(_, pool)| pool.is_silent())
     }
 
+    pub(crate) fn reopen_heartbeats(&self) {
+        self.pools.iter().filter_map(|(_, pool)| pool.monitor.get()).for_each(|monitor| monitor.reopen());
+    }
+
     fn return_to_preferred(&mut self) {
         let Some((address, used)) = &mut self.preferred else { return };
         let Some(index) = self.pools.iter().position(|(_, pool)| pool.address() == address) else { return };

@@ -14,6 +14,7 @@ use rt::time::{sleep, timeout};
 use rt::watch;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 
 const PATH: &str = "/seaworthy/heartbeats";
 
@@ -26,12 +27,16 @@ const FAILURE_DELAY: Duration = Duration::from_secs(1);
 /// Delay after a refusal, for example by a release that lacks the path.
 const REFUSAL_DELAY: Duration = Duration::from_secs(60);
 
+/// Age from which a stream is opened again on request. It bounds the cost for a server that lets many requests time out.
+const MIN_STREAM_AGE: Duration = Duration::from_secs(10);
+
 /// The monitor of one server, which all clients of a process share.
 #[derive(Debug)]
 pub(crate) struct Monitor {
     is_silent: Arc<watch::Sender<bool>>,
     /// True while heartbeats arrive. A server that refuses connections is neither silent nor heard.
     pub(crate) is_heard: Live<bool>,
+    reopen: Arc<Notify>,
     _task: AbortOnDrop<()>,
 }
 
@@ -41,14 +46,29 @@ impl Monitor {
         let sender = Arc::clone(&is_silent);
         let is_heard = Live::new(false);
         let heard = is_heard.clone();
+        let reopen = Arc::new(Notify::new());
+        let requested = Arc::clone(&reopen);
         let monitor = async move {
             loop {
-                let delay = listen(&dialer, &sender, &heard).await;
+                let must_reopen = async {
+                    sleep(MIN_STREAM_AGE).await;
+                    requested.notified().await;
+                };
+                let delay = tokio::select! {
+                    biased;
+                    delay = listen(&dialer, &sender, &heard) => delay,
+                    () = must_reopen => continue,
+                };
                 heard.set(false);
                 sleep(delay).await;
             }
         };
-        Self { is_silent, is_heard, _task: rt::task::spawn("client-heartbeats", monitor).abort_on_drop() }
+        Self { is_silent, is_heard, reopen, _task: rt::task::spawn("client-heartbeats", monitor).abort_on_drop() }
+    }
+
+    /// Asks for the heartbeats again. An open stream does not show whether requests still reach the server.
+    pub(crate) fn reopen(&self) {
+        self.reopen.notify_waiters();
     }
 
     /// Returns whether the heartbeats have stopped, and not resumed.

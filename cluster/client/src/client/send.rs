@@ -104,6 +104,9 @@ impl Client {
             let answer = pool.exchange(request, self.request_timeout).await;
             let code = answer.as_ref().ok().map(|answer| answer.code);
             metrics::attempted(&self.metrics, component, pool.address(), &call.method, code, began);
+            if answer.is_err() && began.elapsed() >= self.request_timeout && self.servers().is_of_node() {
+                lock(&self.endpoints).reopen_heartbeats();
+            }
             match answer.and_then(|it| self.check_generation(&pool, it.code, &it.headers).map(|()| it)) {
                 Ok(answer) => match retry_decision(&answer, call) {
                     RetryDecision::Final => return retry.conclude(answer),

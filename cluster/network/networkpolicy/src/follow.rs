@@ -5,7 +5,7 @@ use crate::host::HostFilter;
 use api::ObjectExt;
 use api::core::v1::{Namespace, Node, Pod};
 use api::networking::v1::NetworkPolicy;
-use client::{Change, Client, Following, Informers, Subscription};
+use client::{Change, Client, Following, Informers, Progress, Subscription};
 use rt::net::Filter;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::{Instant, sleep, sleep_until, timeout};
@@ -70,6 +70,7 @@ struct Start {
 
 /// Starts watching the cluster's NetworkPolicies and updating the node's filter.
 pub fn start(config: PolicyConfig, client: Client) -> Policies {
+    let progress = client.progress("the filter of network policies");
     let mut informers = Informers::new(client.with_network_view());
     informers.trim();
     informers.follow::<NetworkPolicy>();
@@ -85,7 +86,7 @@ pub fn start(config: PolicyConfig, client: Client) -> Policies {
         wanted: Filter::default(),
         applied: None,
     };
-    let _task = Arc::new(rt::task::spawn("policy", follower.run(config.running, waiting)).abort_on_drop());
+    let _task = Arc::new(rt::task::spawn("policy", follower.run(config.running, waiting, progress)).abort_on_drop());
     Policies { following, starts, _task }
 }
 
@@ -139,10 +140,10 @@ struct Follower {
 }
 
 impl Follower {
-    async fn run(mut self, list_running: ListRunning, mut starts: mpsc::Receiver<Start>) {
-        let mut running = list_running().await;
+    async fn run(mut self, list_running: ListRunning, mut starts: mpsc::Receiver<Start>, progress: Progress) {
+        let mut running = progress.wait(list_running()).await;
         // Until the initial listing is complete, the existing rules stay in effect.
-        self.following.synced().await;
+        progress.wait(self.following.synced()).await;
         if self.following.caches().all::<NetworkPolicy>().next().is_none() {
             for resource in [Node::resource(), Namespace::resource(), Pod::resource()] {
                 self.following.discard_journal(resource).await;
@@ -160,7 +161,7 @@ impl Follower {
             }
             tokio::select! {
                 biased;
-                () = &mut removed => (due, removed) = (Instant::now(), host.removed()),
+                () = progress.wait(&mut removed) => (due, removed) = (Instant::now(), host.removed()),
                 Some(start) = starts.recv() => self.waiting.push(start),
                 changes = subscription.next() => self.take(&changes),
                 Some(addresses) = async { Some(stopping.as_mut()?.await) } => {
@@ -181,7 +182,7 @@ impl Follower {
                 }
                 self.following.follow_kind(Namespace::resource());
                 self.following.follow_kind(Pod::resource());
-                self.following.synced().await;
+                progress.wait(self.following.synced()).await;
                 self.follows_pods = true;
                 self.take(&pending(&mut subscription).await);
             }
