@@ -203,7 +203,8 @@ impl MemberLoop {
     fn notify_overdue(&mut self, cluster: u64) {
         let overdue = self.contacts.members.values().filter(|it| it.is_overdue());
         let addresses: BTreeSet<String> = overdue.filter_map(|it| it.address.clone()).collect();
-        if addresses.is_empty() {
+        // Over a slow link, a notice takes longer than the interval of reports.
+        if addresses.is_empty() || self.contacts.notices.as_ref().is_some_and(|task| !task.is_finished()) {
             return;
         }
         let tls = self.config.peer_tls.clone();
