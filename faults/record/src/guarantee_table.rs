@@ -406,7 +406,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C108 "traffic failover" Network Liveness(TRAFFIC_NS) "Traffic leaves a lost node in seconds."
         => Cluster(failover::c108_traffic_moves::check) assumes [Health OneFault NoRestore NumberedNodes]
         marks ["proxy avoids a node"];
-    /// If one server stops responding, each node renews its Lease through another within {bound}.
+    /// If one server stops responding, each node renews its Lease through another within {bound}. A long election of
+    /// the store adds its time, and a backoff that is no longer than that.
     C109 "server failover" Nodes Liveness(LEAVE_NS) "Nodes leave an unresponsive API server in seconds."
         => Cluster(failover::c109_nodes_leave_servers::check) assumes [OneFault NoRestore OpenAdmission NumberedNodes];
     /// With `--failover fast`, the pods of one lost node are evicted within {bound}, unless they have longer

@@ -366,6 +366,7 @@ impl Leases {
         let mut owner: Option<OwnerReference> = None;
         let mut failing_renewals = 0;
         let mut cut_off = None;
+        let mut interval = self.config.lease_interval;
         loop {
             // A dead connection must leave time for another within the grace period. After a failure, a slow server
             // gets the full timeout.
@@ -382,7 +383,7 @@ impl Leases {
                 Ok(renewed) => {
                     self.check_progress();
                     failing_renewals = self.report_failure(failing_renewals);
-                    let interval = self.interval(&renewed);
+                    interval = self.interval(&renewed);
                     lease = Some(renewed);
                     backoff.reset();
                     // Kubernetes' jitter of 4 percent.
@@ -390,7 +391,8 @@ impl Leases {
                 }
                 Err(_) => {
                     failing_renewals = 0;
-                    backoff.next(&mut random)
+                    // Kubernetes waits up to 7 s between renewals of 10 s. A shorter grace period needs less.
+                    backoff.next(&mut random).min(interval * 7 / 10)
                 }
             };
             self.client.failures().jobs().pause("renew the node's Lease", wait).await;

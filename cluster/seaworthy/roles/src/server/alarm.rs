@@ -13,7 +13,7 @@ use api::ObjectExt;
 use api::coordination::v1::Lease;
 use api::core::v1::{Node, NodeCondition};
 use apiserver::{Core, Pace};
-use client::{Caches, Client, ClientConfig};
+use client::{Caches, Client, ClientConfig, Watchdog};
 use remedy::Remedy;
 use rt::Live;
 use rt::time::Instant;
@@ -185,11 +185,13 @@ fn unready_nodes(caches: &Caches) -> BTreeMap<String, String> {
     if 3 * unready.len() >= caches.all::<Node>().count() { unready } else { BTreeMap::new() }
 }
 
-/// Returns the lasting failures that agents report. That of a silent node may be outdated.
+/// Returns the lasting failures and stalls that agents report. That of a silent node may be outdated.
 fn failing_agents(caches: &Caches) -> BTreeMap<String, String> {
     let problem = |node: &Node| {
-        let failure = condition(node, kubelet::FAILURE_CONDITION)?.message.clone()?;
-        (condition(node, "Ready")?.status != "Unknown" && !is_cordoned(node)).then(|| (node.name().into(), failure))
+        let ready = condition(node, "Ready").filter(|it| it.status != "Unknown" && !is_cordoned(node))?;
+        let stall = ready.message.clone().filter(|it| ready.status == "False" && it.contains(Watchdog::NO_PROGRESS));
+        let failure = condition(node, kubelet::FAILURE_CONDITION).and_then(|it| it.message.clone());
+        Some((node.name().into(), failure.or(stall)?))
     };
     let mut problems: BTreeMap<String, String> = caches.all::<Node>().filter_map(|node| problem(node)).collect();
     // An alarm lists all nodes, but has room for the cause of only one.

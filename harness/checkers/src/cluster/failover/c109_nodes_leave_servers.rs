@@ -16,7 +16,7 @@ const FIRST_START_NS: Ns = 5 * SECOND_NS;
 
 /// Checks each fault that pauses one server or takes its host down while the others are healthy, once for each healthy
 /// node. The first renewal of the node's Lease after the fault must come when it is due, or else as soon as the node
-/// has had time to switch servers and the store has a leader.
+/// has had time to switch servers and the store has a leader. A node backs off while an election lasts.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C109);
     let pauses = world.record.injections.iter().filter(|it| world.record.breaks(it, &[NoPause]));
@@ -38,6 +38,9 @@ fn judge(world: &World<'_>, injection: &Injection, node: u32, findings: &mut Fin
     let due_ns = last.at_ns + world.renewal_interval_ns() * 26 / 25;
     let next_ns = after.first().map_or(world.record.ended_ns, |it| it.at_ns);
     let led_ns = world.store_led_ns(injection.from_ns, (next_ns - injection.from_ns).min(PROGRESS_NS));
+    let failing_ns = led_ns.saturating_sub(due_ns.max(injection.from_ns + SECOND_NS));
+    let backoff_ns = failing_ns.min(world.renewal_interval_ns() * 7 / 10);
+    let led_ns = led_ns + backoff_ns;
     let deadline_ns = due_ns.max(led_ns).max(injection.from_ns + LEAVE_NS) + RENEWAL_NS;
     let matters = |other: &Injection| !other.members.is_empty() || other.nodes.contains(&node);
     let restarts = world.record.cluster.cluster_events.iter().any(|cluster_event| {

@@ -94,6 +94,21 @@ fn a_renewal_that_waits_for_a_timeout_is_late() {
 }
 
 #[test]
+fn a_backoff_after_a_long_election_is_shorter_than_the_interval_of_renewals() {
+    let renewing = |at_s| {
+        let mut history = history();
+        history.record.config.cluster.as_mut().unwrap().fast_failover = true;
+        lease(&mut history, 99, "kube-node-lease/n1", "n1");
+        history.record.observations.push(record::Observation::Leads { at_ns: seconds(105), member: 1, term: 5 });
+        lease(&mut history, at_s, "kube-node-lease/n1", "n1");
+        pause_s1(&mut history);
+        history
+    };
+    renewing(107).passes(c109_nodes_leave_servers::check, Guarantee::C109, 1);
+    renewing(108).flags(c109_nodes_leave_servers::check, "until 108 s");
+}
+
+#[test]
 fn the_preset_evicts_in_time() {
     let evicting = |at_s| {
         let mut history = history();
