@@ -2,6 +2,7 @@
 //!
 //! Every inquiry can be repeated. The roster in the reply shows whether a requested change has been made.
 
+use super::link::connect;
 use super::{Hello, Purpose, dial};
 use crate::format::Format;
 use crate::protocol::{FrameReader, decode, put_frame};
@@ -91,7 +92,9 @@ pub async fn query_all(addresses: BTreeSet<String>, tls: &PeerTls, inquiry: &Inq
 }
 
 async fn query(address: String, tls: PeerTls, inquiry: Inquiry) -> io::Result<Reply> {
-    let mut stream = dial(&address, &tls).await?;
+    // Nobody waits for the reply to a notice, so it can take the time that a slow link needs.
+    let is_notice = matches!(inquiry, Inquiry::Overdue { .. });
+    let mut stream = if is_notice { connect(&address, &tls).await? } else { dial(&address, &tls).await? };
     let mut out = Hello { purpose: Purpose::Inquiry, cluster_id: 0, from: NONE, to: NONE }.encode().to_vec();
     put_frame(&mut out, &inquiry, MAX_BYTES).map_err(io::Error::other)?;
     stream.write_all(&out).await?;

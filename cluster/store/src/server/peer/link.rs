@@ -171,11 +171,15 @@ fn backoff(random: &mut Random) -> Duration {
     MIN_BACKOFF + random.jitter(MAX_BACKOFF - MIN_BACKOFF)
 }
 
-/// Opens a connection to `address`.
+/// Opens a connection to `address`, within [`DIAL_TIMEOUT`].
 pub async fn dial(address: &str, tls: &PeerTls) -> io::Result<TcpStream> {
-    let stream = timeout(DIAL_TIMEOUT, TcpStream::connect_secured(address, &tls.client))
-        .await
-        .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "timed out while connecting"))??;
+    let connected = timeout(DIAL_TIMEOUT, connect(address, tls)).await;
+    connected.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "timed out while connecting"))?
+}
+
+/// Opens a connection to `address`, without a timeout.
+pub(super) async fn connect(address: &str, tls: &PeerTls) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect_secured(address, &tls.client).await?;
     // The same authority signs certificates for others, and one of them may name a member's address.
     if !tls.admits(stream.peer_subject()) {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "its certificate is not that of a member"));
