@@ -1,12 +1,15 @@
 //! Selects one of several API servers: the last one that worked, until it fails, stops responding or leaves the
 //! cluster. A node returns to the server that it prefers, so that nodes spread again after a restart of the servers.
 
+use crate::heartbeat;
 use crate::servers::Servers;
 use crate::transport::Pool;
 use rt::time::Instant;
 use rt::tls::ClientTls;
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 /// Time for which a node stays away from its preferred server. One that has heartbeats may still fail requests.
@@ -62,6 +65,22 @@ impl Endpoints {
 
     pub(crate) fn are_all_silent(&self) -> bool {
         !self.pools.is_empty() && self.pools.iter().all(|(_, pool)| pool.is_silent())
+    }
+
+    /// Returns a future that completes when another endpoint than `used` is heard again, if all are silent now. The one
+    /// in use may be dead, and a Lease cannot wait for a timeout. Never completes for shared connections.
+    pub(crate) fn other_returns(&self, used: usize) -> impl Future<Output = ()> + use<> {
+        let is_blind = self.is_separate && self.are_all_silent();
+        let others = self.pools.iter().filter(|(number, _)| is_blind && *number != used);
+        let receivers = others.filter_map(|(_, pool)| Some(pool.monitor.get()?.subscribe()));
+        let mut returns: Vec<_> = receivers.map(|receiver| Box::pin(heartbeat::resumed(receiver))).collect();
+        poll_fn(move |context| {
+            if returns.iter_mut().any(|it| it.as_mut().poll(context).is_ready()) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
     }
 
     pub(crate) fn reopen_heartbeats(&self) {

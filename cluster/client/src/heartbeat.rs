@@ -1,8 +1,8 @@
 //! Detects within seconds that an API server is unresponsive, from the heartbeats that it streams.
 //!
 //! Requests and watches are aborted only at the moment when a server's heartbeats stop. If all servers are silent, for
-//! example behind a very slow link, requests get their full timeout. With a server of an older release, only timeouts
-//! cause a failover.
+//! example behind a very slow link, requests get their full timeout; those for a Lease also end when another server is
+//! heard again. With a server of an older release, only timeouts cause a failover.
 
 use crate::transport::Dialer;
 use http::Request;
@@ -27,7 +27,7 @@ const FAILURE_DELAY: Duration = Duration::from_secs(1);
 /// Delay after a refusal, for example by a release that lacks the path.
 const REFUSAL_DELAY: Duration = Duration::from_secs(60);
 
-/// Age from which a stream is opened again on request. It bounds the cost for a server that lets many requests time out.
+/// Age from which a stream is opened again on request. It bounds the cost for a server that lets requests time out.
 const MIN_STREAM_AGE: Duration = Duration::from_secs(10);
 
 /// The monitor of one server, which all clients of a process share.
@@ -92,6 +92,13 @@ pub(crate) async fn stopped(receiver: Option<&mut watch::Receiver<bool>>) {
         }
     }
     std::future::pending().await
+}
+
+/// Completes when the heartbeats are no longer silent.
+pub(crate) async fn resumed(mut receiver: watch::Receiver<bool>) {
+    if receiver.wait_for(|is_silent| !is_silent).await.is_err() {
+        std::future::pending().await
+    }
 }
 
 /// Reads one stream of heartbeats to its end. Returns the delay before reconnecting.

@@ -101,7 +101,12 @@ impl Client {
             let Some((endpoint, pool)) = self.pool() else { return Err(no_endpoint()) };
             let request = self.http(call, pool.address())?;
             let (component, began) = (self.shared.user_agent.to_str().unwrap_or_default(), Instant::now());
-            let answer = pool.exchange(request, self.request_timeout).await;
+            let other_returns = lock(&self.endpoints).other_returns(endpoint);
+            let answer = tokio::select! {
+                biased;
+                answer = pool.exchange(request, self.request_timeout) => answer,
+                () = other_returns => Err(Failed::MaybeEffect(format!("{}: the server is silent", pool.address()))),
+            };
             let code = answer.as_ref().ok().map(|answer| answer.code);
             metrics::attempted(&self.metrics, component, pool.address(), &call.method, code, began);
             if answer.is_err() && began.elapsed() >= self.request_timeout && self.servers().is_of_node() {
