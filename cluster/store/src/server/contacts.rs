@@ -22,7 +22,6 @@ use crate::roster::plan::DOWN_TIMEOUT;
 use raft::{NONE, NodeId};
 use rt::task::AbortOnDrop;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Interval between reports. It bounds the time for which a diverged member serves.
@@ -115,7 +114,8 @@ impl MemberLoop {
         let contacts = &mut self.contacts;
         contacts.members.values_mut().for_each(Contact::tick);
         contacts.notified_by.clear();
-        if self.shared.is_clock_frozen.swap(false, Ordering::Relaxed) {
+        if self.shared.is_clock_frozen.get() {
+            self.shared.is_clock_frozen.set(false);
             tracing::info!("the clock of this member runs again");
         }
         contacts.report_in = contacts.report_in.saturating_sub(TICK);
@@ -220,7 +220,8 @@ impl MemberLoop {
         if !self.contacts.members.contains_key(&from) || self.contacts.notified_by.insert(from) {
             return;
         }
-        if !self.shared.is_clock_frozen.swap(true, Ordering::Relaxed) {
+        if !self.shared.is_clock_frozen.get() {
+            self.shared.is_clock_frozen.set(true);
             mark::sometimes!("a member learns that its clock stands still");
             tracing::warn!("the clock of this member stands still; check the clock source of its machine");
         }

@@ -24,7 +24,6 @@ use rt::task::BoxFuture;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use tokio::sync::{mpsc, oneshot};
 
 /// A handle on a member of this process. Clones refer to the same member; a handle may outlive it.
@@ -126,12 +125,17 @@ impl Local {
     pub fn unready(&self) -> Option<String> {
         let why = match self.shared.disk() {
             _ if self.inbox.is_closed() => Some("the member has stopped"),
-            _ if self.shared.is_clock_frozen.load(Ordering::Relaxed) => Some("its clock stands still"),
+            _ if self.shared.is_clock_frozen.get() => Some("its clock stands still"),
             DiskState::Full => Some("the disk is full"),
             DiskState::Stalled => Some("the disk does not complete writes"),
             DiskState::Working => (!self.shared.has_leader()).then_some("no leader is known"),
         };
         self.shared.loss().or(self.joining()).or(why.map(str::to_owned))
+    }
+
+    /// Returns whether other members have shown that the clock of this one stands still.
+    pub fn is_clock_frozen(&self) -> rt::Live<bool> {
+        self.shared.is_clock_frozen.clone()
     }
 
     /// Refuses writes for a reason, or accepts them again. A server does so while it has lost the files of its keys.

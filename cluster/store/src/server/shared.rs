@@ -26,7 +26,7 @@ pub struct MemberState {
     /// True if the disk has no room for another segment of the log.
     pub is_low_on_space: AtomicBool,
     /// True from the time at which another member shows that this one's timers do not fire, until the next tick.
-    pub is_clock_frozen: AtomicBool,
+    pub is_clock_frozen: rt::Live<bool>,
     pub backlog: Mutex<Backlog>,
     identity: OnceLock<Identity>,
     roster: Mutex<Arc<Roster>>,
@@ -79,7 +79,7 @@ impl MemberState {
             lost_files: rt::Live::default(),
             lost_keys: rt::Live::default(),
             is_low_on_space: AtomicBool::default(),
-            is_clock_frozen: AtomicBool::default(),
+            is_clock_frozen: rt::Live::default(),
             backlog: Mutex::default(),
             identity: OnceLock::new(),
             roster: Mutex::new(Arc::new(Roster::listed(0, &config.members))),

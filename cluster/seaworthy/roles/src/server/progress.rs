@@ -38,6 +38,24 @@ pub(crate) struct Monitor {
 
 impl Monitor {
     pub(crate) async fn run(self) {
+        tokio::join!(self.check_forever(), self.withdraw_without_timers());
+    }
+
+    /// Withdraws the server when its clock stands still, because its checks then never count as late. The next check
+    /// returns it to service.
+    async fn withdraw_without_timers(&self) {
+        let StoreHandle::Embedded(local) = &self.store else { return };
+        let is_frozen = local.is_clock_frozen();
+        loop {
+            let changed = is_frozen.changed();
+            if is_frozen.get() {
+                self.core.set_withdrawn(self.store.unready());
+            }
+            changed.await;
+        }
+    }
+
+    async fn check_forever(&self) {
         let step = Live::new(CheckStep::Store);
         let mut slow_until = Instant::now();
         loop {
