@@ -17,7 +17,7 @@ const PARTS: [(&str, &[Role]); 2] = [
 ];
 
 /// Maximum number of rows of a table on the page. With it, the tables fit side by side on a laptop's screen.
-const MAX_ROWS: usize = 23;
+const MAX_ROWS: usize = 30;
 
 const LEGEND: &str = "Seconds without service, rounded up, in the worst seed. The first number is the longest outage \
     of a probe under the fault alone. The second is that after a node is lost too, or the time until all replicas are \
