@@ -48,11 +48,20 @@ impl Gaps {
             let (cause, remedy) = text.rsplit_once("; ").unwrap_or((text, "give the checker an easier history"));
             self.note(record, cause, remedy, false);
         }
+        if record.repetition.is_some() && !record.schedule.faults.is_empty() {
+            let has_fired = record.injections.iter().any(|it| !crate::calls::is_miss(it));
+            self.note(
+                record,
+                "no fault of the shrunk trial fired",
+                "check the times and targets of its steps",
+                has_fired,
+            );
+        }
         // Shrinking has cut off all that the failure does not need, so only its guarantee must be judged.
         if let Some(guarantee) = shrunk_for(record) {
             let is_judged = record.verdicts.iter().any(|it| it.guarantee == guarantee && it.tested > 0);
             let cause = format!("{}, for which the trial was shrunk, was not exercised", guarantee.titled());
-            return self.note(record, &cause, "raise --seeds, or lengthen `calm_ns` in the file", is_judged);
+            return self.note(record, &cause, "try more seeds, or lengthen `calm_ns` in the file", is_judged);
         }
         if record.repetition.as_ref().is_some_and(|it| it.fails == crate::CRASH) {
             return;

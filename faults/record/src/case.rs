@@ -6,7 +6,7 @@
 
 use crate::scenario::steps::{self, WrittenStep};
 use crate::scenario::{InvalidSetting, read_text};
-use crate::{Config, TimedChange, parse_toml_without, with_nearest};
+use crate::{Config, Guarantee, TimedChange, parse_toml_without, with_nearest};
 use faults::{Fault, Schedule};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -183,12 +183,29 @@ impl Case {
         let mut case: Self = parse_toml_without(text, &["steps"]).map_err(invalid)?;
         let (faults, changes) = steps::read_case(&toml::from_str::<Steps>(text).map_err(invalid)?.steps)?;
         case.faults.extend(faults);
+        case.check(text)?;
         match &mut case.config.application {
             Some(application) => application.changes.extend(changes),
             None if changes.is_empty() => {}
             None => return Err(InvalidSetting { at: 0, text: "this trial has no application to change".to_owned() }),
         }
         Ok(case)
+    }
+
+    /// Refuses edits with which the trial could not fail as it says. `text` is the content of its file.
+    fn check(&self, text: &str) -> Result<(), InvalidSetting> {
+        let invalid =
+            |key: &str, why: String| Err(InvalidSetting { at: text.find(key).map_or(0, |at| at + 1), text: why });
+        if self.fails.starts_with('C') && Guarantee::find(&self.fails).is_none() {
+            return invalid(
+                "\nfails",
+                format!("no guarantee is called {}; `fails` takes one such as C2, or crash", self.fails),
+            );
+        }
+        if self.config.members == 0 {
+            return invalid("\nmembers", "`members` must be at least 1".to_owned());
+        }
+        Ok(())
     }
 }
 
@@ -308,6 +325,8 @@ mod tests {
             "{error}"
         );
         assert!(parse_error(&text.replace("twin = true", "twins = true")).contains("unknown field `twins`"));
+        assert!(parse_error(&text.replace("\"C1\"", "\"C999\"")).contains("line 2: no guarantee is called C999"));
+        assert!(parse_error(&text.replace("members = 3", "members = 0")).contains("`members` must be at least 1"));
         assert!(parse_error("hello").contains("line 1"));
         assert!(
             parse_error(&text.replace("format = 1", "format = 9"))

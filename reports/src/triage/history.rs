@@ -67,7 +67,7 @@ pub(super) fn blocks(nights: &[PastNight]) -> Vec<Block> {
     let measures = BTreeSet::from_iter(nights.iter().flat_map(|it| it.medians_ns.keys()));
     let mut chart = vec![
         ["", "oldest first", "lowest", "highest", "last"].map(String::from).into(),
-        row("failed trials", &|it| Some(it.failed), |it| it.to_string()),
+        row("failed new seeds", &|it| Some(it.failed), |it| it.to_string()),
         row("trials", &|it| Some(it.trials), |it| it.to_string()),
     ];
     chart.extend(measures.into_iter().map(|name| row(name, &|it| it.medians_ns.get(name).copied(), seconds)));
@@ -109,7 +109,7 @@ mod tests {
         let Block::Table(chart) = &blocks(&nights)[2] else { panic!("no chart") };
         expect![[r#"
                                 oldest first  lowest  highest  last
-            failed trials       ▁█▂                0      100     1
+            failed new seeds    ▁█▂                0      100     1
             trials              ███              700      700   700
             squall: pods ready  ▂·█            2.0 s     14 s  14 s"#]]
         .assert_eq(&crate::blocks::aligned(chart));

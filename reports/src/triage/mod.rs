@@ -166,7 +166,8 @@ impl Triage<'_> {
             blocks.push(Block::Folded("Details".to_owned(), self.case(first)));
         }
         if !others.is_empty() {
-            let label = counted(others.len() as u64, "more case");
+            let all = counted(count - 1, "more case");
+            let label = if others.len() as u64 == count - 1 { all } else { format!("{} of {all}", others.len()) };
             blocks.push(Block::Folded(label, others.iter().flat_map(|it| self.case(it)).collect()));
         }
         blocks

@@ -6,6 +6,9 @@ use crate::healing::seconds;
 use crate::summary::Summary;
 use std::collections::BTreeSet;
 
+/// Limit on the earlier failures that get a row although they did not fail again.
+const MAX_HELD_ROWS: usize = 10;
+
 /// A scenario of which a nightly run has trials.
 pub struct Scenario<'a> {
     pub name: &'a str,
@@ -31,13 +34,18 @@ pub(super) fn probes(scenarios: &[Scenario<'_>]) -> Option<Block> {
     table(&["What users saw", "longest counted outage", "bound", "scenario", "seed"], rows)
 }
 
-/// Returns how often each shrunk trial had its failure again.
+/// Returns how often each shrunk trial had its failure again. Those that had it come first.
 pub(super) fn shrunk(scenarios: &[Scenario<'_>]) -> Option<Block> {
-    let rows = scenarios.iter().filter_map(|Scenario { name, summary, shrunk_for, .. }| {
-        let again = format!("{} of {}", summary.failed_by((*shrunk_for)?), summary.trials);
-        Some(vec![(*name).to_owned(), titled((*shrunk_for)?), again])
+    let shrunk = scenarios.iter().filter_map(|it| Some((it, it.shrunk_for?)));
+    let (failed, held): (Vec<_>, Vec<_>) = shrunk.partition(|(it, fails)| it.summary.failed_by(fails) > 0);
+    let (listed, others) = held.split_at(held.len().min(MAX_HELD_ROWS));
+    let rows = failed.iter().chain(listed).map(|(Scenario { name, summary, .. }, fails)| {
+        vec![(*name).to_owned(), titled(fails), format!("{} of {}", summary.failed_by(fails), summary.trials)]
     });
-    table(&["earlier failure", "of", "failed again"], rows)
+    let trials: u64 = others.iter().map(|(it, _)| it.summary.trials).sum();
+    let rest =
+        (!others.is_empty()).then(|| vec![format!("{} more", others.len()), String::new(), format!("0 of {trials}")]);
+    table(&["earlier failure", "of", "failed again"], rows.chain(rest))
 }
 
 /// Returns the outages and times to heal of a scenario, and the link to its page.

@@ -4,7 +4,7 @@ use super::subdirectory;
 use crate::commands::scripts::{self, NightScripts};
 use crate::commands::shrink::{self, Deadline};
 use campaign::Runner;
-use record::Config;
+use record::{Case, Config};
 use reports::{Alarm, Alarms, CRASH, DIVERGENCE, GroupKey, Standing};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -40,7 +40,11 @@ impl Retried {
         });
         let diverged = (result.summary.diverged > 0).then(|| (DIVERGENCE, "two runs gave different logs".to_owned()));
         for (what, message) in recorded.into_iter().chain(death.map(|why| (CRASH, why))).chain(diverged) {
-            let (scenario, standing) = (config.scenario.clone(), self.standing(&config.scenario, seed));
+            let scenario = config.scenario.clone();
+            let is_same =
+                |case: &Case| case.fails.is_empty() || case.fails == what || result.failed.contains(&case.fails);
+            let is_known = config.shrunk.as_deref().is_none_or(is_same);
+            let standing = if is_known { self.standing(&scenario, seed) } else { Standing::New };
             let repeat = format!("replay --seed {seed}{}", trial::setting_arguments(config));
             let alarm = Alarm { seed, case: format!("seed {seed}"), message, repeat, shrunk: None };
             alarms.add(GroupKey { standing, what: what.to_owned(), scenario, subject: None }, alarm);

@@ -34,6 +34,8 @@ pub struct Report {
     pub mutants: Option<(MutationSummary, Vec<Row>)>,
     pub exit: Exit,
     pub interrupted: bool,
+    /// The failures of `--retry` that could not run or be judged.
+    pub unjudged: Vec<String>,
     /// The trials of all scenarios together.
     #[serde(skip)]
     pub summary: Summary,
@@ -110,6 +112,7 @@ impl Report {
             mutants: None,
             exit: Exit::FAILED,
             interrupted: false,
+            unjudged: Vec::new(),
             summary: Summary::default(),
         }
     }
@@ -196,7 +199,15 @@ impl Report {
         notes.extend(self.comparison.iter().flat_map(Comparison::notes));
         notes.extend(self.scripts.iter().flat_map(scripts::Report::baseline_notes));
         notes.extend(self.interrupted.then(|| "The night was interrupted before its time was over.".to_owned()));
-        let grids = self.scenarios.iter().filter_map(|it| Some((it.grid.as_ref()?, &it.name)));
+        notes.extend((!self.unjudged.is_empty() && !self.interrupted).then(|| {
+            format!(
+                "These earlier failures were not judged, and stay in {}: {}.",
+                known::FILE,
+                self.unjudged.join(", ")
+            )
+        }));
+        let fresh = self.scenarios.iter().filter(|it| it.shrunk_for.is_none());
+        let grids = fresh.filter_map(|it| Some((it.grid.as_ref()?, &it.name)));
         notes.extend(grids.map(|(digest, name)| format!("{digest}. The grid is in {name}/index.html.")));
         notes.extend(self.summary.calls.sentence());
         let idle = self.scenarios.iter().filter(|it| it.trials == 0 && !self.interrupted);
@@ -213,15 +224,25 @@ impl Report {
 
     fn tables(&self) -> Vec<Vec<Vec<String>>> {
         let table = |header: &[&str], rows| [vec![header.iter().copied().map(String::from).collect()], rows].concat();
-        let scenarios = self.scenarios.iter().map(
-            |Scenario { name, trials, held, unproven, crashed, cpu_s, simulated_s, .. }| {
-                let [trials, held, unproven, crashed] = [trials, held, unproven, crashed].map(u64::to_string);
-                vec![name.clone(), trials, held, unproven, crashed, format!("{cpu_s:.1}"), format!("{simulated_s:.0}")]
-            },
-        );
+        let row = |name: &str, scenarios: &[&Scenario]| {
+            let count = |of: fn(&Scenario) -> u64| scenarios.iter().map(|it| of(it)).sum::<u64>().to_string();
+            let seconds = |of: fn(&Scenario) -> f64| scenarios.iter().map(|it| of(it)).sum::<f64>();
+            vec![
+                name.to_owned(),
+                count(|it| it.trials),
+                count(|it| it.held),
+                count(|it| it.unproven),
+                count(|it| it.trials.saturating_sub(it.held + it.unproven)),
+                format!("{:.1}", seconds(|it| it.cpu_s)),
+                format!("{:.0}", seconds(|it| it.simulated_s)),
+            ]
+        };
+        let (shrunk, fresh): (Vec<_>, Vec<_>) = self.scenarios.iter().partition(|it| it.shrunk_for.is_some());
+        let repeats = (!shrunk.is_empty()).then(|| row("earlier failures", &shrunk));
+        let scenarios = fresh.into_iter().map(|it| row(&it.name, &[it])).chain(repeats);
         let mutants = self.mutants.iter().flat_map(|(_, rows)| rows).map(|it| vec![it.name.clone(), it.result()]);
         let tables = [
-            table(&["scenario", "trials", "held", "unproven", "crashed", "CPU s", "simulated s"], scenarios.collect()),
+            table(&["scenario", "trials", "held", "unproven", "failed", "CPU s", "simulated s"], scenarios.collect()),
             self.scripts.iter().flat_map(scripts::Report::table).map(Vec::from).collect(),
             table(&["mutant", "result"], mutants.collect()),
         ];

@@ -8,7 +8,7 @@ use crate::commands::{scripts, shrink};
 use campaign::{Campaign, Exit, Output, Results, Runner};
 use mutants::{MutationSummary, Row};
 use record::{Guarantee, Scope};
-use reports::{ALL_EXERCISED_FROM, Alarms, PastNight, Summary};
+use reports::{ALL_EXERCISED_FROM, Alarms, Group, PastNight, Standing, Summary};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -31,6 +31,9 @@ pub struct Night {
     pub(super) nights: Vec<PastNight>,
     /// Set if the run was interrupted: the failures of `--retry`, some of which may not have been run.
     pub(super) unfinished: Option<Vec<Known>>,
+    /// The failures of `--retry` that this night could not run or judge.
+    #[serde(default)]
+    pub(super) unjudged: Vec<Known>,
 }
 
 impl Night {
@@ -56,6 +59,7 @@ impl Results for Night {
             (None, more) => self.scripts = more,
         }
         self.alarms.merge(other.alarms);
+        self.unjudged.extend(other.unjudged);
         if let Some(more) = other.comparison {
             self.comparison.get_or_insert_default().merge(more);
         }
@@ -102,10 +106,12 @@ impl Results for Night {
             mutants: self.mutants.clone().map(|rows| (MutationSummary::of(&rows), rows)),
             exit: self.exit(interrupted),
             interrupted,
+            unjudged: self.unjudged.iter().map(|it| format!("seed {} of {}", it.seed, it.scenario)).collect(),
             summary: self.summary(),
         };
         let report = report.publish(out, campaign)?;
-        let known = known::distinct([self.failing(out)?, self.unfinished.clone().unwrap_or_default()].concat());
+        let unfinished = self.unfinished.clone().unwrap_or_default();
+        let known = known::distinct([self.failing(out)?, unfinished, self.unjudged.clone()].concat());
         let failing = known.iter().map(|it| serde_json::json!(it)).collect();
         known::File { known, nights }.write(out)?;
         Ok(campaign::Report { text: format!("{details}\n{}", report.text), failing, ..report })
@@ -133,7 +139,12 @@ impl Night {
     fn failing(&self, out: &Path) -> anyhow::Result<Vec<Known>> {
         let trials = self.scenarios.iter().map(|(it, _)| (it.run.scenario.as_str(), it.summary.failing.clone()));
         let mut known = Vec::new();
-        for (scenario, failing) in trials.chain(self.scripts.iter().map(|it| (scripts::NAME, it.failing()))) {
+        for (scenario, mut failing) in trials.chain(self.scripts.iter().map(|it| (scripts::NAME, it.failing()))) {
+            // A failure may be rare as a trial's first one, and yet be a frequent consequence of another.
+            let groups = self.alarms.groups(Standing::New).chain(self.alarms.groups(Standing::Known));
+            for Group { key, cases, .. } in groups.filter(|it| it.key.scenario == scenario) {
+                failing.entry(key.what.clone()).or_default().extend(cases.iter().map(|it| it.seed));
+            }
             let seeds = failing.iter().flat_map(|(cause, seeds)| seeds.iter().map(move |seed| (*seed, cause)));
             for (seed, cause) in BTreeMap::from_iter(seeds) {
                 let of_seed = |extension| out.join(subdirectory(scenario)).join(format!("{seed}.{extension}"));

@@ -38,6 +38,8 @@ pub struct NightTrials {
     shares: Rc<RefCell<Vec<Share>>>,
     running: BTreeMap<Case, Instant>,
     known: Vec<Case>,
+    /// The failures of `--retry`, each with the scenario that repeats it, if it can run.
+    earlier: Vec<(Known, Option<String>)>,
     /// The built-in regressions for which this night has no time.
     left_out: Vec<String>,
     /// The known seeds of scripts.
@@ -100,8 +102,11 @@ impl NightTrials {
         let ours = earlier.iter().filter(|it| shard.has(it.seed));
         let (of_scripts, of_trials): (Vec<_>, Vec<_>) = ours.partition(|it| it.scenario == scripts::NAME);
         let mut repeats = Repeat::built_in(|name| names.contains(name), shard, last_seed);
+        let mut earlier = Vec::new();
         for known in of_trials {
-            match Repeat::of_known(known, &flags.out, shard, last_seed) {
+            let repeat = Repeat::of_known(known, &flags.out, shard, last_seed);
+            earlier.push((known.clone(), repeat.as_ref().ok().map(|it| it.config.scenario.clone())));
+            match repeat {
                 Ok(repeat) => repeats.push(repeat),
                 // The scenario may have been renamed since its seed failed. That must not abort every later run.
                 Err(why) => campaign::warn(&format!("skipping seed {} of {}: {why}", known.seed, known.scenario)),
@@ -126,6 +131,7 @@ impl NightTrials {
             shares: Rc::new(RefCell::new(shares)),
             running: BTreeMap::new(),
             known,
+            earlier,
             left_out: left_out.into_iter().map(|it| it.config.scenario).collect(),
             known_scripts,
             retried,
@@ -165,6 +171,12 @@ impl NightTrials {
             night.add(scenario.trials(campaign), share.spent_ns);
         }
         night.alarms.merge(self.alarms);
+        let is_judged = |scenario: &String| {
+            let mut all = night.scenarios.iter().map(|(trials, _)| trials).filter(|it| it.run.scenario == *scenario);
+            all.any(|it| it.summary.trials > 0 && it.summary.gaps.is_empty())
+        };
+        let unjudged = self.earlier.into_iter().filter(|(_, scenario)| !scenario.as_ref().is_some_and(is_judged));
+        night.unjudged = unjudged.map(|(known, _)| known).collect();
     }
 }
 
@@ -256,6 +268,9 @@ mod tests {
         };
         assert_eq!(plan(3).known_scripts, [4]);
         assert_eq!(plan(3).known, [(1, 450)]);
+        let mut night = Night::default();
+        plan(3).add_to(&mut night, &Campaign::default());
+        assert_eq!(Vec::from_iter(night.unjudged.iter().map(|it| it.seed)), [450, 2], "neither has run");
         let fresh = |night| plan(night).cases().take(50).collect::<BTreeSet<Case>>();
         assert_eq!(fresh(3).iter().filter(|(position, _)| *position == 0).count(), 50);
         assert!(fresh(3).is_disjoint(&fresh(4)));

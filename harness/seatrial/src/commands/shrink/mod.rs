@@ -62,6 +62,11 @@ pub struct Shrink {
 pub fn shrink(arguments: &Shrink) -> anyhow::Result<Exit> {
     let (case, failed_ns) = failing(&arguments.record, arguments.guarantee.as_ref()).map_err(usage)?;
     let out = arguments.out.clone().unwrap_or_else(|| arguments.record.with_extension("toml"));
+    if out.canonicalize().ok() != arguments.record.canonicalize().ok() {
+        campaign::move_aside(&out)?;
+    } else if !replay::is_case(&out) {
+        return Err(usage("--out would replace the record; name a file that ends in .toml"));
+    }
     let mut shrinking = Shrinking {
         workers: Workers::new(arguments.jobs),
         orders: arguments.orders,
