@@ -119,7 +119,13 @@ fn judge_workloads(world: &World<'_>, ended_ns: Ns, loss: Option<&Loss>, finding
             // If a pod became ready on a node whose clock was ahead, it becomes available that much later.
             let awaits_clock = min_ready_ns(world, Some(spec.min_ready_seconds)) > CONVERGE_NS / 2;
             let awaits_cloud = pods.iter().any(|pod| world.supplied_ns(pod, ended_ns) + CONVERGE_NS > ended_ns);
-            let awaits_node = loss.is_some_and(|loss| pods.iter().any(|pod| loss.blocks(world, pod)));
+            // The pod of an earlier StatefulSet of the same name keeps its name from the new set.
+            let namesakes = last(PODS).filter_map(|it| it.pod()).filter(|pod| {
+                let set = pod.name().rsplit_once('-').map(|(set, _)| set);
+                prefix == STATEFUL_SETS && pod.namespace() == workload.namespace() && set == Some(workload.name())
+            });
+            let mut blockers = pods.iter().copied().chain(namesakes.filter(|pod| is_being_deleted(&pod.metadata)));
+            let awaits_node = loss.is_some_and(|loss| blockers.any(|pod| loss.blocks(world, pod)));
             // The lost pod of a DaemonSet counts against the limit of its rolling update.
             let is_old = |pod: &&Pod| images(pod.spec.as_deref()) != images(spec.template.spec.as_ref());
             let awaits_rollout = loss.is_some() && prefix == DAEMON_SETS && pods.iter().any(is_old);
@@ -257,6 +263,20 @@ mod tests {
         let mut evicted = lost(json!({"metadata": {"deletionTimestamp": "2023-11-14T22:13:56Z"}}), 300);
         evicted.passes(without_a_node, Guarantee::C128, 0);
         evicted.delete("core/pods/default/w-0").flags(without_a_node, "stands still");
+    }
+
+    #[test]
+    fn a_terminating_pod_of_an_earlier_set_blocks_only_its_own_name() {
+        let lost = |name| {
+            let mut history = ends("apps/StatefulSet", 1, "v2", 5);
+            let spec = json!({"nodeName": "n1", "containers": [{"name": "c", "image": "v2"}]});
+            let pod = json!({"metadata": {"deletionTimestamp": "2023-11-14T22:13:56Z"}, "spec": spec});
+            history.at(60).delete("core/pods/default/w-0").object("core/pods", name, None, pod);
+            history.inject(Kind::NodePowerLoss, 10, 300).nodes = vec![0];
+            history
+        };
+        lost("w-0").passes(without_a_node, Guarantee::C128, 0);
+        lost("other-0").flags(without_a_node, "stands still");
     }
 
     #[test]
