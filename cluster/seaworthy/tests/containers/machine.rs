@@ -1,4 +1,4 @@
-//! What tests with real containers need of the machine.
+//! Machine requirements of tests with real containers.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -232,7 +232,7 @@ impl Report {
                 count(|it| it.trials),
                 count(|it| it.held),
                 count(|it| it.unproven),
-                count(|it| it.trials.saturating_sub(it.held + it.unproven)),
+                count(|it| it.summary.failed()),
                 format!("{:.1}", seconds(|it| it.cpu_s)),
                 format!("{:.0}", seconds(|it| it.simulated_s)),
             ]
