@@ -67,7 +67,7 @@ async fn apply(client: &Client, map: &ConfigMap) -> Result<Action, kube::Error> 
             0
         }
         Some(found) => {
-            if found.spec.as_ref().and_then(|spec| spec.replicas) != Some(replicas) {
+            if found.spec.replicas != Some(replicas) {
                 let patch = Patch::Merge(json!({"spec": {"replicas": replicas}}));
                 deployments.patch_scale(&name, &PatchParams::default(), &patch).await?;
             }
