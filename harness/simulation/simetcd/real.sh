@@ -41,7 +41,9 @@ start etcd 'ready to serve client requests' "$ETCD" --data-dir "$dir/etcd" \
 
 failed=0
 cargo test -p etcd --test integration -- --test-threads 1 || failed=1
-cargo test -p apiserver --test api || failed=1
+# The other modules need the simulator's network.
+cargo test -p apiserver --test api -- apply:: encryption:: endpoints:: lagging:: objects:: quotas:: requests:: \
+    services:: strategies:: versions:: watches:: || failed=1
 cargo test -p seaworthy --test integration -- --ignored external_etcd:: || failed=1
 start up 'again to resume it' "$target/debug/seaworthy" up --data-dir "$dir/up" --listen 127.0.0.1:0 --hollow-nodes 3 \
     --pod-cidr "127.$((1 + $$ % 250)).0.0/16" --etcd-endpoints "$url" --etcd-compaction-interval 1m

@@ -1,9 +1,8 @@
 //! Server-side apply and managed fields, through all the ways in which objects are written.
 
-use crate::common::{Answer, Api, brief, pod};
+use crate::common::{Answer, Api, block_on, brief, pod};
 use expect_test::expect;
 use serde_json::{Value, json};
-use simulator::block_on;
 
 const MAP: &str = "/api/v1/namespaces/a/configmaps/m";
 

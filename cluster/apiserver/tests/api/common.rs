@@ -29,9 +29,18 @@ pub struct Answer {
     pub text: String,
 }
 
-/// Returns a store in memory, or a new prefix of the etcd at `SEAWORTHY_TEST_ETCD` (`host:port`).
+/// The variable that names a real etcd to test on, as `host:port`.
+const ETCD: &str = "SEAWORTHY_TEST_ETCD";
+
+/// Runs a test in the simulator, or with real sockets if [`ETCD`] is set. `simetcd/real.sh` runs the modules that call
+/// this, so their tests must not connect to anything else.
+pub fn block_on<F: Future>(test: F) -> F::Output {
+    if std::env::var_os(ETCD).is_some() { rt::task::block_on(test) } else { simulator::block_on(test) }
+}
+
+/// Returns a store in memory, or a new prefix of the real etcd.
 async fn new_store() -> Arc<dyn Store> {
-    let Ok(endpoint) = std::env::var("SEAWORTHY_TEST_ETCD") else { return Arc::new(MemoryStore::new()) };
+    let Ok(endpoint) = std::env::var(ETCD) else { return Arc::new(MemoryStore::new()) };
     let (dialer, prefix) = (Arc::new(etcd::Remote::default()), format!("/test-{}", store::roster::random_id()));
     let config = etcd::Config { dialer, endpoints: vec![endpoint], prefix, compaction_interval: None };
     let server = etcd::ServerConfig {

@@ -1,6 +1,6 @@
 //! Tests of Secrets that are encrypted at rest.
 
-use crate::common::{Api, brief};
+use crate::common::{Api, block_on, brief};
 use apiserver::{Config, Encryption};
 use expect_test::expect;
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ pub async fn enforce(api: &Api, key: &str, old: &str) {
 
 #[test]
 fn clients_do_not_notice_encryption() {
-    simulator::block_on(async {
+    block_on(async {
         let (api, path) = (Api::new().await, format!("{SECRETS}/s"));
         let mut watch =
             api.watch(&format!("{SECRETS}?watch=1&fieldSelector=type%3DOpaque&labelSelector=app%3Ds")).await;
@@ -55,7 +55,7 @@ fn clients_do_not_notice_encryption() {
 
 #[test]
 fn a_missing_key_is_an_error_on_every_path() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let keyless = Api::over(api.store.clone());
         keyless.core.config.encryption.set(None, []);
@@ -99,7 +99,7 @@ fn a_missing_key_is_an_error_on_every_path() {
 
 #[test]
 fn a_rewrite_changes_the_key_and_loses_no_concurrent_write() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let encryption = &api.core.config.encryption;
         for name in ["changed", "deleted", "old"] {

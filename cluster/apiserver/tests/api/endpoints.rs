@@ -1,11 +1,11 @@
 //! Tests of health checks, metrics, and the options that all responses have.
 
-use crate::common::{Api, pod};
+use crate::common::{Api, block_on, pod};
 use serde_json::{Value, json};
 
 #[test]
 fn health_checks_have_upstreams_names() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         for path in ["/healthz/etcd", "/readyz/etcd", "/readyz/etcd-readiness", "/readyz/store", "/readyz/shutdown"] {
             assert_eq!(api.call("GET", path, "").await.text, "ok", "{path}");
@@ -21,7 +21,7 @@ fn health_checks_have_upstreams_names() {
 
 #[test]
 fn pretty_indents_a_response() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let plain = api.call("GET", "/api/v1/namespaces/a?pretty=false", "").await;
         let pretty = api.call("GET", "/api/v1/namespaces/a?pretty=true", "").await;
@@ -32,7 +32,7 @@ fn pretty_indents_a_response() {
 
 #[test]
 fn a_pod_is_bound_through_the_collection_of_bindings() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         api.call("POST", "/api/v1/namespaces/a/pods", &pod("p")).await;
         for (name, query, code) in
@@ -48,7 +48,7 @@ fn a_pod_is_bound_through_the_collection_of_bindings() {
 
 #[test]
 fn the_metrics_of_a_deleted_kind_are_removed() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
         let schema = json!({"openAPIV3Schema": {"type": "object"}});
@@ -71,7 +71,7 @@ fn the_metrics_of_a_deleted_kind_are_removed() {
 
 #[test]
 fn metrics_have_the_series_that_alerts_select() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let services = "/apis/apiregistration.k8s.io/v1/apiservices";
         let service = json!({"namespace": "a", "name": "absent"});

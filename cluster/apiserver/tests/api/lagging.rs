@@ -1,6 +1,6 @@
 //! Tests of a server whose member lags behind the others.
 
-use crate::common::{Api, pod};
+use crate::common::{Api, block_on, pod};
 use crate::custom::{BOATS, DEFINITION, boat, definition, establish};
 use crate::encryption::{SECRETS, enforce, is_readable, secret, stored};
 use crate::webhooks::{MAPS, denying, register};
@@ -90,7 +90,7 @@ impl Store for Lagging {
 
 #[test]
 fn a_joining_server_serves_and_decides_nothing_from_its_tree() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::new().await;
         let issued = current.create("/api/v1/namespaces/a/serviceaccounts/default/token", &json!({"spec": {}})).await;
         let account = format!("Bearer {}", issued["status"]["token"].as_str().unwrap());
@@ -115,7 +115,7 @@ fn a_joining_server_serves_and_decides_nothing_from_its_tree() {
 
 #[test]
 fn a_lagging_server_applies_the_current_policy_of_a_namespace() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::new().await;
         let mut pod: serde_json::Value = serde_json::from_str(&crate::common::pod("p")).unwrap();
         pod["spec"]["hostPID"] = true.into();
@@ -132,7 +132,7 @@ fn a_lagging_server_applies_the_current_policy_of_a_namespace() {
 
 #[test]
 fn a_patch_without_a_version_outlasts_many_conflicts() {
-    simulator::block_on(async {
+    block_on(async {
         let lagging = Arc::new(Lagging::over(&Api::new().await));
         let api = Api::over(lagging.clone());
         for (lost_races, code) in [(50, 200), (u32::MAX, 409)] {
@@ -145,7 +145,7 @@ fn a_patch_without_a_version_outlasts_many_conflicts() {
 
 #[test]
 fn a_lagging_server_refuses_nothing_wrongly() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::over(Arc::new(MemoryStore::new()));
         let lagging = Arc::new(Lagging::over(&current));
         let behind = Api::over(lagging.clone());
@@ -201,7 +201,7 @@ fn a_lagging_server_refuses_nothing_wrongly() {
 
 #[test]
 fn a_late_create_does_not_recreate_a_deleted_object() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::new().await;
         let lagging = Arc::new(Lagging::over(&current));
         let behind = current.beside(lagging.clone());
@@ -227,7 +227,7 @@ fn a_late_create_does_not_recreate_a_deleted_object() {
 
 #[test]
 fn a_server_that_is_cut_off_neither_refuses_a_new_token_nor_accepts_an_old_one() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::new().await;
         let lagging = Arc::new(Lagging::over(&current));
         let behind = current.beside(lagging.clone());
@@ -253,7 +253,7 @@ fn a_server_that_is_cut_off_neither_refuses_a_new_token_nor_accepts_an_old_one()
 /// Regression test, found by seed 701 of the standard trial: an eviction that saw no budget compared only the pod.
 #[test]
 fn a_lagging_server_ignores_no_disruption_budget() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::new().await;
         let lagging = Arc::new(Lagging::over(&current));
         let behind = Api::over(lagging.clone());
@@ -282,7 +282,7 @@ fn a_lagging_server_ignores_no_disruption_budget() {
 
 #[test]
 fn an_unknown_outcome_is_distinguished_from_a_failure() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::new().await;
         let failing = Arc::new(Lagging::over(&current));
         let api = Api::over(failing.clone());
@@ -298,7 +298,7 @@ fn an_unknown_outcome_is_distinguished_from_a_failure() {
 
 #[test]
 fn repeated_conflicts_return_a_retryable_error() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::new().await;
         current.run_pod("p").await;
         let losing = Arc::new(Lagging::over(&current));
@@ -321,7 +321,7 @@ fn repeated_conflicts_return_a_retryable_error() {
 
 #[test]
 fn a_lagging_server_ignores_no_quota() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::new().await;
         let lagging = Arc::new(Lagging::over(&current));
         let behind = Api::over(lagging.clone());
@@ -344,7 +344,7 @@ fn a_lagging_server_ignores_no_quota() {
 
 #[test]
 fn a_lagging_server_ignores_no_limit_range() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::new().await;
         let behind = Api::over(Arc::new(Lagging::over(&current)));
         let limits = json!([{"type": "Container", "max": {"cpu": "2"}}]);
@@ -357,7 +357,7 @@ fn a_lagging_server_ignores_no_limit_range() {
 
 #[test]
 fn a_lagging_server_writes_by_the_current_definition() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::new().await;
         let lagging = Arc::new(Lagging::over(&current));
         let behind = Api::over(lagging.clone());
@@ -380,7 +380,7 @@ fn a_lagging_server_writes_by_the_current_definition() {
 
 #[test]
 fn a_lagging_server_does_not_skip_a_new_webhook() {
-    simulator::block_on(async {
+    block_on(async {
         let (current, webhook) = (Api::new().await, denying().await);
         let behind = Api::over(Arc::new(Lagging::over(&current)));
         register(&current, "validating", &webhook, "configmaps", json!({})).await;
@@ -390,7 +390,7 @@ fn a_lagging_server_does_not_skip_a_new_webhook() {
 
 #[test]
 fn no_managed_fields_are_stored_until_every_member_reads_them() {
-    simulator::block_on(async {
+    block_on(async {
         let upgrading = Api::over(Arc::new(Lagging { format: Format::CHECKED, ..Lagging::over(&Api::new().await) }));
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m"}, "data": {"a": "1"}});
         assert_eq!(upgrading.create(MAPS, &map).await["metadata"].get("managedFields"), None);
@@ -401,7 +401,7 @@ fn no_managed_fields_are_stored_until_every_member_reads_them() {
 
 #[test]
 fn nothing_new_is_stored_while_a_server_would_lose_it() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::new().await;
         let mixed = Api::over(Arc::new(Lagging { format: Format::ROSTER, ..Lagging::over(&current) }));
         let drivers = "/apis/storage.k8s.io/v1/csidrivers";
@@ -416,7 +416,7 @@ fn nothing_new_is_stored_while_a_server_would_lose_it() {
 
 #[test]
 fn a_write_in_flight_gets_the_new_key() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::new().await;
         let behind = Api::over(Arc::new(Lagging::over(&current)));
         enforce(&current, "second", "first").await;
@@ -431,7 +431,7 @@ fn a_write_in_flight_gets_the_new_key() {
 
 #[test]
 fn nothing_is_encrypted_before_all_servers_can_read_it() {
-    simulator::block_on(async {
+    block_on(async {
         let current = Api::new().await;
         let mixed = Api::over(Arc::new(Lagging { format: Format::MANAGED, ..Lagging::over(&current) }));
         mixed.create(SECRETS, &secret("s")).await;

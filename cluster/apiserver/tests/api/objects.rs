@@ -1,6 +1,6 @@
 //! Tests of the life cycle of objects, through requests.
 
-use crate::common::{Api, brief, pod};
+use crate::common::{Api, block_on, brief, pod};
 use expect_test::{Expect, expect};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ fn without_uids(text: &str) -> String {
 }
 
 fn check(lines: &'static str, expected: Expect) {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         expected.assert_eq(&script(&api, lines).await);
     });
@@ -40,7 +40,7 @@ fn check(lines: &'static str, expected: Expect) {
 
 #[test]
 fn an_object_is_created_read_changed_and_deleted() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let path = "/api/v1/namespaces/a/configmaps";
         let created = api.call("POST", path, r#"{"metadata":{"name":"c"},"data":{"k":"1"}}"#).await;
@@ -174,7 +174,7 @@ fn a_dry_run_changes_nothing() {
 
 #[test]
 fn names_are_generated() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let mut names = std::collections::BTreeSet::new();
         for _ in 0..20 {
@@ -189,7 +189,7 @@ fn names_are_generated() {
 
 #[test]
 fn unknown_and_duplicate_fields_are_warned_of_or_refused() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let body = r#"{"metadata":{"name":"c"},"dada":{"k":"1"},"data":{},"data":{"k":"1"}}"#;
         let path = "/api/v1/namespaces/a/configmaps";
@@ -210,7 +210,7 @@ fn unknown_and_duplicate_fields_are_warned_of_or_refused() {
 
 #[test]
 fn pods_are_admitted_bound_and_deleted_with_grace() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let pods = "/api/v1/namespaces/a/pods";
         let created = api.call("POST", pods, &pod("p")).await;
@@ -246,7 +246,7 @@ fn pods_are_admitted_bound_and_deleted_with_grace() {
 
 #[test]
 fn priority_comes_from_the_class() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let classes = "/apis/scheduling.k8s.io/v1/priorityclasses";
         let class = r#"{"metadata":{"name":"high"},"value":1000,"globalDefault":true,"preemptionPolicy":"Never"}"#;
@@ -289,7 +289,7 @@ fn finalizers_hold_an_object_until_an_update_takes_the_last_one() {
 
 #[test]
 fn scale_is_read_and_written() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let path = "/apis/apps/v1/namespaces/a/deployments";
         let deployment = json!({
@@ -319,7 +319,7 @@ fn scale_is_read_and_written() {
 
 #[test]
 fn deposed_leaders_write_nothing() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let path = "/api/v1/namespaces/a/configmaps";
         let create = async |name: &str, number: u64| {
@@ -341,7 +341,7 @@ fn deposed_leaders_write_nothing() {
 
 #[test]
 fn no_two_terms_share_an_epoch_when_their_lease_is_deleted() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let leases = "/apis/coordination.k8s.io/v1/namespaces/a/leases";
         let write = async |method: &str, path: &str, epoch: u64| {
@@ -356,7 +356,7 @@ fn no_two_terms_share_an_epoch_when_their_lease_is_deleted() {
 
 #[test]
 fn budgets_guard_evictions() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let pods = "/api/v1/namespaces/a/pods";
         for name in ["p", "q"] {
@@ -414,7 +414,7 @@ fn delete_collection_removes_only_selected_objects() {
 
 #[test]
 fn tables_and_metadata_are_made_on_the_server() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         api.call("POST", "/api/v1/namespaces/a/pods", &pod("p")).await;
         let table = ("accept", "application/json;as=Table;v=v1;g=meta.k8s.io,application/json");
@@ -460,7 +460,7 @@ fn requests_are_authenticated_and_authorized() {
             apiserver::UserRules::default()
         }
     }
-    simulator::block_on(async {
+    block_on(async {
         let user = |last: u8, name: &str| ([10, 0, 0, last].into(), apiserver::User::new(name, &[]));
         let known = std::collections::BTreeMap::from([user(1, "reader"), user(2, "admin")]);
         let peers = std::sync::Arc::new(apiserver::PeerAuthenticator::new(known, None));
@@ -485,7 +485,7 @@ fn requests_are_authenticated_and_authorized() {
 
 #[test]
 fn excess_requests_get_429_and_do_not_delay_nodes() {
-    simulator::block_on(async {
+    block_on(async {
         let user = |last: u8, name: &str, group: &str| ([10, 0, 0, last].into(), apiserver::User::new(name, &[group]));
         let known = [
             user(1, "system:node:n1", "system:nodes"),
@@ -536,7 +536,7 @@ fn excess_requests_get_429_and_do_not_delay_nodes() {
 
 #[test]
 fn concurrent_patches_all_apply() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let path = "/api/v1/namespaces/a/configmaps";
         api.call("POST", path, r#"{"metadata":{"name":"c"}}"#).await;
@@ -562,7 +562,7 @@ fn concurrent_patches_all_apply() {
 /// The expected responses are those of Kubernetes 1.34, where only the storage refuses a version.
 #[test]
 fn the_version_of_a_new_object_is_checked_last_and_not_in_a_dry_run() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let post = async |query: &str, name: &str, version: &str| {
             let body = json!({"metadata": {"name": name, "resourceVersion": version}}).to_string();
@@ -588,7 +588,7 @@ fn the_version_of_a_new_object_is_checked_last_and_not_in_a_dry_run() {
 /// A pod can name its Secrets with any string, and the node's agent requests them by these paths.
 #[test]
 fn the_path_of_a_name_leads_to_no_other_object() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let secrets = api::resource::of::<api::core::v1::Secret>();
         api.create(&secrets.path("a", ""), &json!({"metadata": {"name": "marker"}})).await;

@@ -1,11 +1,10 @@
 //! Tests of ResourceQuotas and LimitRanges at admission. The tests compute the usage in place of the controller.
 
-use crate::common::{Answer, Api, brief};
+use crate::common::{Answer, Api, block_on, brief};
 use apiserver::{BoxFuture, Store};
 use expect_test::expect;
 use rt::task::yield_now;
 use serde_json::{Value, json};
-use simulator::block_on;
 use std::sync::Arc;
 use store::mvcc::Tree;
 use store::{ClientError, TxnRequest, TxnResponse};

@@ -1,6 +1,6 @@
 //! Tests of the checks before a request is served, and of the headers and warnings of responses.
 
-use crate::common::{Api, brief};
+use crate::common::{Api, block_on, brief};
 use expect_test::expect;
 use serde_json::{Value, json};
 use store::{PutRequest, RequestOp, TxnRequest};
@@ -9,7 +9,7 @@ const MAPS: &str = "/api/v1/namespaces/a/configmaps";
 
 #[test]
 fn a_query_that_is_not_utf_8_changes_nothing() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         api.call("POST", MAPS, r#"{"metadata":{"name":"keep"}}"#).await;
         for query in ["labelSelector=app%3Dcaf%E9", "dryRun=%ff", "%ff", "fieldSelector=%zz"] {
@@ -23,7 +23,7 @@ fn a_query_that_is_not_utf_8_changes_nothing() {
 
 #[test]
 fn a_delete_with_another_kind_of_body_deletes_nothing() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         api.call("POST", MAPS, r#"{"metadata":{"name":"keep"}}"#).await;
         let one = format!("{MAPS}/keep");
@@ -37,7 +37,7 @@ fn a_delete_with_another_kind_of_body_deletes_nothing() {
 
 #[test]
 fn health_checks_support_head() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         for path in ["/livez", "/readyz", "/healthz"] {
             assert_eq!(api.call("HEAD", path, "").await.code, 200, "{path}");
@@ -48,7 +48,7 @@ fn health_checks_support_head() {
 
 #[test]
 fn authorized_users_can_impersonate() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await.guarded().await;
         let ask = async |headers: &[(&str, &str)], path| {
             let ann = ("authorization", "Bearer secret-of-ann");
@@ -66,7 +66,7 @@ fn authorized_users_can_impersonate() {
 
 #[test]
 fn a_response_has_an_audit_id_and_flow_control_headers() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let named = api.send("GET", MAPS, &[("audit-id", "mine")], b"").await;
         assert_eq!(named.headers["audit-id"], "mine");
@@ -82,7 +82,7 @@ fn a_response_has_an_audit_id_and_flow_control_headers() {
 
 #[test]
 fn large_responses_are_compressed_if_the_client_accepts_gzip() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let text = "x".repeat(200_000);
         let object = json!({"metadata": {"name": "large"}, "data": {"k": text}});
@@ -102,7 +102,7 @@ fn large_responses_are_compressed_if_the_client_accepts_gzip() {
 
 #[test]
 fn every_event_of_a_watch_has_the_form_that_was_asked_for() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         api.call("POST", MAPS, r#"{"metadata":{"name":"c"}}"#).await;
         let path =
@@ -123,7 +123,7 @@ fn every_event_of_a_watch_has_the_form_that_was_asked_for() {
 
 #[test]
 fn an_object_that_cannot_be_read_ends_a_watch_with_an_error() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let mut watch = api.watch(&format!("{MAPS}?watch=1")).await;
         // A later version of this program may write such a value.
@@ -138,7 +138,7 @@ fn an_object_that_cannot_be_read_ends_a_watch_with_an_error() {
 
 #[test]
 fn a_new_node_is_tainted_and_bound_pods_get_its_topology_labels() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let zone = json!({"topology.kubernetes.io/zone": "z1", "other": "x"});
         let node =
@@ -154,7 +154,7 @@ fn a_new_node_is_tainted_and_bound_pods_get_its_topology_labels() {
 
 #[test]
 fn a_merge_patch_leaves_a_pod_its_default_tolerations() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         api.run_pod("p").await;
         let mine = r#"{"spec":{"tolerations":[{"key":"mine","operator":"Exists"}]}}"#;
@@ -165,7 +165,7 @@ fn a_merge_patch_leaves_a_pod_its_default_tolerations() {
 
 #[test]
 fn questionable_fields_cause_warnings() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let container = json!({"name": "c", "image": "i", "env": [{"name": "A"}, {"name": "A"}]});
         let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [container]}});

@@ -1,6 +1,6 @@
 //! Tests of addresses and ports of Services, with several servers.
 
-use crate::common::{Api, brief};
+use crate::common::{Api, block_on, brief};
 use apiserver::{AllowAll, ApiServer, Config, MemoryStore};
 use expect_test::expect;
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ fn node_ports(service: &Value) -> Vec<u64> {
 
 #[test]
 fn services_of_several_servers_never_share_an_address() {
-    simulator::block_on(async {
+    block_on(async {
         let first = Api::new().await;
         let second = Api::over(Arc::clone(&first.store));
         let (mut ips, mut ports) = (BTreeSet::new(), BTreeSet::new());
@@ -45,7 +45,7 @@ fn services_of_several_servers_never_share_an_address() {
 
 #[test]
 fn a_requested_address_or_port_is_allocated_once() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let asking = |name: &str, ip: &str, port: u16| {
             let mut service = service(name, "NodePort");
@@ -72,7 +72,7 @@ fn a_requested_address_or_port_is_allocated_once() {
 
 #[test]
 fn unused_addresses_and_ports_are_released_at_once() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let created = api.call("POST", SERVICES, &service("s", "NodePort").to_string()).await;
         let (ip, port) = (created.body["spec"]["clusterIP"].clone(), node_ports(&created.body)[0]);
@@ -102,7 +102,7 @@ fn unused_addresses_and_ports_are_released_at_once() {
 
 #[test]
 fn a_headless_service_takes_no_address() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let mut headless = service("s", "ClusterIP");
         headless["spec"]["clusterIP"] = "None".into();
@@ -114,7 +114,7 @@ fn a_headless_service_takes_no_address() {
 
 #[test]
 fn a_new_cluster_has_the_built_in_objects() {
-    simulator::block_on(async {
+    block_on(async {
         let store: Arc<MemoryStore> = Arc::new(MemoryStore::new());
         let all = Arc::new(apiserver::AllowAll);
         let config = || apiserver::Config::new("127.0.0.1:0");
@@ -138,7 +138,7 @@ fn a_new_cluster_has_the_built_in_objects() {
 
 #[test]
 fn load_balancers_get_a_health_check_node_port() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let mut balanced = service("s", "LoadBalancer");
         balanced["spec"]["externalTrafficPolicy"] = "Local".into();
@@ -162,7 +162,7 @@ fn load_balancers_get_a_health_check_node_port() {
 
 #[test]
 fn addresses_of_a_family_that_the_cluster_lacks_are_refused() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let asking = async |field: &str, value: Value| {
             let mut asked = service("s", "ClusterIP");
@@ -181,7 +181,7 @@ fn addresses_of_a_family_that_the_cluster_lacks_are_refused() {
 
 #[test]
 fn a_condition_needs_no_transition_time() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         assert_eq!(api.call("POST", SERVICES, &service("s", "ClusterIP").to_string()).await.code, 201);
         for time in [json!({}), json!({"lastTransitionTime": null})] {
@@ -196,7 +196,7 @@ fn a_condition_needs_no_transition_time() {
 
 #[test]
 fn the_address_of_the_api_server_is_reserved() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let mut first = service("s", "ClusterIP");
         first["spec"]["clusterIP"] = "10.96.0.1".into();
@@ -211,7 +211,7 @@ fn the_address_of_the_api_server_is_reserved() {
 
 #[test]
 fn the_range_of_services_is_an_object() {
-    simulator::block_on(async {
+    block_on(async {
         let store = Arc::new(MemoryStore::new());
         let config = Config::new("127.0.0.1:0");
         let server =
@@ -226,7 +226,7 @@ fn the_range_of_services_is_an_object() {
 #[test]
 fn endpoints_are_deleted_when_their_service_is_gone() {
     const ENDPOINTS: &str = "/api/v1/namespaces/a/endpoints";
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         for (name, finalizers) in [("plain", json!([])), ("held", json!(["example.com/keep"]))] {
             api.call("POST", SERVICES, &service(name, "ClusterIP").to_string()).await;

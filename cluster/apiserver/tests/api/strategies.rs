@@ -1,8 +1,7 @@
 //! The server's own changes to objects, and its warnings about them. The expected responses are kube-apiserver's.
 
-use crate::common::Api;
+use crate::common::{Api, block_on};
 use serde_json::json;
-use simulator::block_on;
 
 #[test]
 fn a_creator_owns_defaults_but_not_allocated_fields() {

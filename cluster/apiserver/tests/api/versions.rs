@@ -1,8 +1,7 @@
 //! Versions of kinds that are served from objects of another version.
 
-use crate::common::Api;
+use crate::common::{Api, block_on};
 use serde_json::json;
-use simulator::block_on;
 
 const EVENTS: &str = "/apis/events.k8s.io/v1/namespaces/a/events";
 const SCALERS: &str = "/apis/autoscaling/v1/namespaces/a/horizontalpodautoscalers";

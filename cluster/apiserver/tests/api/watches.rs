@@ -1,6 +1,6 @@
 //! Tests of lists and watches.
 
-use crate::common::{Api, brief, show};
+use crate::common::{Api, block_on, brief, show};
 use expect_test::expect;
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ fn version(object: &Value) -> i64 {
 
 #[test]
 fn a_watch_reports_every_change_of_selected_objects() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let first = put(&api, "c", r#"{"x":"1"}"#, "1").await;
         put(&api, "d", r#"{"x":"2"}"#, "1").await;
@@ -49,7 +49,7 @@ fn a_watch_reports_every_change_of_selected_objects() {
 
 #[test]
 fn without_a_version_a_watch_begins_with_existing_objects() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         put(&api, "c", "{}", "1").await;
         put(&api, "d", "{}", "1").await;
@@ -64,7 +64,7 @@ fn without_a_version_a_watch_begins_with_existing_objects() {
 
 #[test]
 fn a_streamed_list_ends_with_an_annotated_bookmark() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let last = put(&api, "c", "{}", "1").await;
         let path =
@@ -83,7 +83,7 @@ fn a_streamed_list_ends_with_an_annotated_bookmark() {
 
 #[test]
 fn a_watch_ends_at_its_timeout_and_after_compaction() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let mut short = api.watch(&format!("{PATH}?watch=1&timeoutSeconds=1")).await;
         assert!(short.next().await.is_none());
@@ -108,7 +108,7 @@ fn a_watch_ends_at_its_timeout_and_after_compaction() {
 
 #[test]
 fn tables_are_watched_with_their_columns_once() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         put(&api, "c", "{}", "1").await;
         put(&api, "d", "{}", "1").await;
@@ -130,7 +130,7 @@ fn tables_are_watched_with_their_columns_once() {
 
 #[test]
 fn pages_are_of_one_version() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         for n in 0..7 {
             put(&api, &format!("c{n}"), if n % 2 == 0 { r#"{"x":"1"}"# } else { "{}" }, "1").await;
@@ -175,7 +175,7 @@ fn pages_are_of_one_version() {
 
 #[test]
 fn a_compacted_page_returns_a_new_continue_token() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         for n in 0..4 {
             put(&api, &format!("c{n}"), "{}", "1").await;
@@ -196,7 +196,7 @@ fn a_compacted_page_returns_a_new_continue_token() {
 
 #[test]
 fn versions_are_honoured() {
-    simulator::block_on(async {
+    block_on(async {
         let api = Api::new().await;
         let first = put(&api, "c", "{}", "1").await;
         put(&api, "c", "{}", "2").await;
@@ -220,7 +220,7 @@ fn versions_are_honoured() {
 #[test]
 fn the_network_view_has_events_only_for_changes_that_it_shows() {
     let events = |updates: usize| {
-        simulator::block_on(async move {
+        block_on(async move {
             let (api, pods) = (Api::new().await, "/api/v1/namespaces/a/pods");
             let path = format!("{pods}?watch=true");
             let watches = [api.watch_as(&path, "application/json;view=network").await, api.watch(&path).await];

@@ -183,6 +183,8 @@ fn workloads(config: &Config, seed: u64) -> BTreeSet<UserWorkload> {
         .iter()
         .copied()
         .filter(|workload| EnabledWorkloads::of(config, seed).has(*workload))
+        // Its pods only claim to use memory, which the agent of a real process does not count against its machine.
+        .filter(|workload| *workload != UserWorkload::MemoryPressure)
         .chain(API_WORKLOADS)
         .collect()
 }
