@@ -435,7 +435,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C114 "new pods" Workloads Liveness(CONVERGE_NS) "New pods run while a fault lasts."
         => Cluster(availability::pods) assumes [Health OpenAdmission Sandboxes];
     /// While a pod that has served a Service runs and is reachable, calls to the Service by name do not all fail for
-    /// longer than {bound}. This needs no server.
+    /// longer than {bound}. This needs no server. As in Kubernetes, pods leave their Services when their Node is
+    /// deleted, and when it is faulty and not ready while another node is ready.
     C115 "Service calls" Network Liveness(CALL_NS) "Services respond while a fault lasts."
         => Cluster(availability::calls) assumes [Health NoRestore OpenAdmission];
     /// While ordinary users flood the servers or all nodes reconnect, and nothing else harms the servers, no leader

@@ -2,7 +2,7 @@
 
 use super::World;
 use super::exclusions::{Period, gaps, longest_overlap_ns};
-use super::facts::{SECOND_NS, is_active};
+use super::facts::{NODES, PodLife, SECOND_NS, is_active, is_ready, node_is_ready, node_name};
 use super::runs::instances;
 use crate::findings::Findings;
 use faults::aim::Host;
@@ -138,7 +138,7 @@ fn expected(world: &World<'_>, probe: Probe) -> Vec<Period> {
 }
 
 /// Returns the periods from a pod's response to a call for as long as its container runs, the caller can reach it, and
-/// it is not deleted.
+/// it is neither deleted nor [withdrawn].
 fn served(world: &World<'_>) -> Vec<Period> {
     let mut responses: BTreeMap<&str, Vec<Ns>> = BTreeMap::new();
     for attempt in attempts(world, Probe::Call) {
@@ -147,15 +147,41 @@ fn served(world: &World<'_>) -> Vec<Period> {
     let mut periods = Vec::new();
     for (life, responses) in world.lives.iter().filter_map(|life| Some((life, responses.get(life.uid)?))) {
         let deleted_ns = life.first(|pod| !is_active(pod)).map_or(life.until_ns(world), |version| version.at_ns);
+        let withdrawn = withdrawn(world, life);
         let containers = life.born().pod.spec.iter().flat_map(|spec| &spec.containers);
         for run in containers.flat_map(|container| instances(&world.runs, life.uid, &container.name)) {
             for (from_ns, until_ns) in world.exclusions.reachable(0, run.container.node) {
                 let times = from_ns.max(run.from_ns)..until_ns.min(run.until_ns).min(deleted_ns);
-                periods.extend(responses.iter().find(|at_ns| times.contains(at_ns)).map(|at_ns| (*at_ns, times.end)));
+                let Some(first_ns) = responses.iter().find(|at_ns| times.contains(at_ns)) else { continue };
+                periods.extend(gaps(withdrawn.iter().copied().chain([(0, *first_ns)]), times.end));
             }
         }
     }
     periods
+}
+
+/// Returns the periods in which a pod is rightly out of its Services: its Node is deleted, or it became unready while
+/// its node was faulty and not ready, and another node was ready.
+fn withdrawn(world: &World<'_>, life: &PodLife<'_>) -> Vec<Period> {
+    let Some(node) = world.node_of(life.last().pod) else { return Vec::new() };
+    let healthy = world.exclusions.able(Work::Reconciling, &[Host::Node(node)]);
+    let is_node_ready = |node, at_ns| {
+        let stored = world.timeline.at_time(&format!("{NODES}{}", node_name(node)), at_ns);
+        stored.and_then(|it| it.node()).is_some_and(node_is_ready)
+    };
+    let is_right = |at_ns: Ns| {
+        !healthy.iter().any(|it| (it.0..it.1).contains(&at_ns))
+            && !is_node_ready(node, at_ns)
+            && (0..world.cluster.nodes).any(|other| is_node_ready(other, at_ns))
+    };
+    let changes = life.versions.chunk_by(|one, next| is_ready(one.pod) == is_ready(next.pod)).map(|run| run[0]);
+    let ends = changes.clone().skip(1).map(|next| next.at_ns).chain([world.record.ended_ns]);
+    let unready = changes.zip(ends).filter(|(change, _)| !is_ready(change.pod) && is_right(change.at_ns));
+    let commits = world.timeline.history(&format!("{NODES}{}", node_name(node)));
+    let next_ns = commits.iter().skip(1).map(|next| next.at_ns).chain([world.record.ended_ns]);
+    let deletions = commits.iter().zip(next_ns).filter(|(commit, _)| commit.nodes().1.is_none());
+    let deleted = deletions.map(|(commit, until_ns)| (commit.at_ns, until_ns));
+    unready.map(|(change, until_ns)| (change.at_ns, until_ns)).chain(deleted).collect()
 }
 
 #[cfg(test)]
@@ -209,6 +235,43 @@ mod tests {
         assert_eq!(excluded(&[0], &[1, 2]), [false; 4]);
         assert_eq!(excluded(&[0, 1], &[]), [true, true, true, false]);
         assert_eq!(excluded(&[], &[0, 1, 2]), [false, false, true, true]);
+    }
+
+    #[test]
+    fn a_pod_may_leave_its_service_only_if_its_node_alone_is_faulty() {
+        let is_excluded = |has_fault, other_node_ready: &str| {
+            let mut history = failing(Probe::Call, &(10..90));
+            let status = |ready| json!({"conditions": [{"type": "Ready", "status": ready}]});
+            let pod =
+                |ready| json!({"spec": {"nodeName": "n1", "containers": [{"name": "main"}]}, "status": status(ready)});
+            history.at(1).object("core/pods", "a", None, pod("True"));
+            for (name, ready) in [("n1", "False"), ("n2", other_node_ready)] {
+                let node = json!({"metadata": {"name": name}, "status": status(ready)});
+                history.at(9).put(&format!("core/nodes/{name}"), &node.to_string());
+            }
+            history.at(10).object("core/pods", "a", None, pod("False"));
+            history.at(90).object("core/pods", "a", None, pod("True"));
+            if has_fault {
+                let fault = FaultAction::Disk { target: Target::Node(0), fault: faults::DiskFault::Full };
+                history.injects(Kind::NodeDisk, fault, 8, 90).nodes = vec![0];
+            }
+            history.read(calls).violations.is_empty()
+        };
+        assert_eq!(
+            [is_excluded(true, "True"), is_excluded(false, "True"), is_excluded(true, "False")],
+            [true, false, false]
+        );
+    }
+
+    #[test]
+    fn a_pod_is_out_of_its_service_only_while_its_node_is_deleted() {
+        let registered_again_at = |second| {
+            let mut history = failing(Probe::Call, &(10..90));
+            history.at(1).ready_node("1Gi").at(10).delete("core/nodes/n1").at(second).ready_node("1Gi");
+            history
+        };
+        assert_eq!(registered_again_at(80).read(calls).violations, []);
+        registered_again_at(60).flags(calls, "30 s of which count");
     }
 
     #[test]
