@@ -4,12 +4,12 @@
 use crate::heartbeat;
 use crate::servers::Servers;
 use crate::transport::Pool;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use rt::time::Instant;
 use rt::tls::ClientTls;
 use std::collections::VecDeque;
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 /// Time for which a node stays away from its preferred server. One that has heartbeats may still fail requests.
@@ -73,14 +73,12 @@ impl Endpoints {
         let is_blind = self.is_separate && self.are_all_silent();
         let others = self.pools.iter().filter(|(number, _)| is_blind && *number != used);
         let receivers = others.filter_map(|(_, pool)| Some(pool.monitor.get()?.subscribe()));
-        let mut returns: Vec<_> = receivers.map(|receiver| Box::pin(heartbeat::resumed(receiver))).collect();
-        poll_fn(move |context| {
-            if returns.iter_mut().any(|it| it.as_mut().poll(context).is_ready()) {
-                Poll::Ready(())
-            } else {
-                Poll::Pending
+        let mut returns: FuturesUnordered<_> = receivers.map(heartbeat::resumed).collect();
+        async move {
+            if returns.next().await.is_none() {
+                std::future::pending().await
             }
-        })
+        }
     }
 
     pub(crate) fn reopen_heartbeats(&self) {

@@ -321,7 +321,6 @@ impl Elector {
         if self.must_yield && self.release_late_renewal().await? {
             return Ok(None);
         }
-        let (namespace, name) = (&self.config.namespace, &self.config.name);
         let action = decide(&self.observed, self.origin.elapsed(), wall(), &self.config, self.floor);
         let (lease, create) = match action {
             Action::Create(lease) => (lease, true),
@@ -333,7 +332,11 @@ impl Elector {
             sometimes!("a candidate that has stalled yields");
             self.give_head_start(self.stalls).await;
         }
-        let fence = Fence { namespace: namespace.clone(), name: name.clone(), transitions: transitions(&lease) };
+        let fence = Fence {
+            namespace: self.config.namespace.clone(),
+            name: self.config.name.clone(),
+            transitions: transitions(&lease),
+        };
         // The deadline counts from before the request, because the API server may apply it at any time after that.
         let belief = Arc::new(LeaderDeadline::new(Instant::now() + self.config.timing.renew_deadline));
         let client = self.client.with_leader_deadline(&fence, belief.clone());

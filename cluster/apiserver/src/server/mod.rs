@@ -182,11 +182,6 @@ impl ApiServer {
         self.core.counters.total()
     }
 
-    /// Sets the handler for paths that the API does not know, unless it has one. Earlier requests get 404.
-    pub fn extend(&self, extension: Arc<dyn Extension>) {
-        let _ = self.core.extension.set(extension);
-    }
-
     /// Returns the state that serves requests, for use without sockets.
     pub fn core(&self) -> &Arc<Core> {
         &self.core

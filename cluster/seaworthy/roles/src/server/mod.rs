@@ -89,13 +89,6 @@ impl Server {
         &self.store
     }
 
-    /// Adds paths to its API server, unless that already serves the debug endpoints.
-    pub fn extend_api(&self, extension: std::sync::Arc<dyn apiserver::Extension>) {
-        if let Some(control) = &self.control {
-            control.api.extend(extension);
-        }
-    }
-
     /// Returns the caches and queues of the control plane's components, by name. Components that do not lead are left
     /// out.
     pub fn components(&self) -> BTreeMap<&'static str, ComponentView> {

@@ -227,6 +227,7 @@ impl Stage {
             // Conformance tests check this setting, and pods need it to call the API.
             config.controllers.root_ca.set(suite::AUTHORITY.to_owned());
         }
+        config.endpoints = Some(Arc::new(|_, _| Arc::new(crate::metrics::ExternalMetrics)));
         let view = self.views[member as usize].clone();
         config.view = Arc::new(move |local| view.over(local));
         Some(config)

@@ -70,7 +70,6 @@ impl Stage {
             Some(mirror) => Server::start_on_etcd(ServerConfig { store, control }, mirror.store()).await?,
             None => Server::start(ServerConfig { store, control }).await?,
         });
-        running.extend_api(Arc::new(crate::metrics::ExternalMetrics));
         *lock(&self.running[member as usize]) = Some(running.clone());
         let why = tokio::select! {
             biased;
