@@ -49,7 +49,8 @@ fn a_pod_is_bound_through_the_collection_of_bindings() {
 #[test]
 fn the_metrics_of_a_deleted_kind_are_removed() {
     block_on(async {
-        let api = Api::new().await;
+        // On etcd, the first list may arrive before the server knows the kind, and is then not counted for it.
+        let api = Api::in_memory().await;
         let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
         let schema = json!({"openAPIV3Schema": {"type": "object"}});
         let versions = json!([{"name": "v1", "served": true, "storage": true, "schema": schema}]);

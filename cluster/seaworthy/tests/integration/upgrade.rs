@@ -65,6 +65,7 @@ fn three_servers_and_an_agent_are_upgraded_one_by_one_while_serving() {
 
     switch(&mut cluster, "s3", &new);
     until("the format is agreed", || THREE.iter().all(|server| format_of(&cluster, server) == Some(latest)));
+    cluster.ready("s3");
     cluster.ready("s4");
     assert_eq!(cluster.request("s3", "POST", BINDINGS, BINDING).0, 201);
     // Replacing a workload by its own manifest adds the new defaults.
