@@ -184,7 +184,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C47 "quotas" Api Safety "No pod is created beyond a quota." => Cluster(apiserver::c47_quotas::check)
         assumes [NoRestore] marks ["write refused by a quota"];
     /// The containers that actually run converge to the state in the API: none for a pod that is gone, terminated or
-    /// deleted, and all for a pod that is bound. No pod stays terminating.
+    /// deleted, and all for a pod that is bound. No pod stays terminating. After a long outage of the registry, a pull
+    /// may wait for its backoff, which is at most {PULL_BACKOFF_NS}.
     C48 "running containers" Nodes Liveness(CONVERGE_NS) "The running containers converge to the API's pods."
         => Cluster(nodes::c48_what_runs::check) assumes [Health QuickPods OpenAdmission NumberedNodes];
     /// Terminating objects of every kind are removed within {bound} after any grace period, once no user's finalizer

@@ -313,6 +313,22 @@ mod tests {
     }
 
     #[test]
+    fn a_pull_may_wait_for_the_backoff_that_an_outage_of_the_registry_has_caused() {
+        let history = |healed_s, started_s| {
+            let mut history = ClusterHistoryBuilder::new();
+            put(history.at(10), "", "Pending");
+            let fault = faults::ContainerFault::NoPulls;
+            let action = faults::FaultAction::Containers { target: faults::Target::Node(0), fault };
+            history.injects(Kind::ImagePull, action, 10, healed_s).nodes = vec![0];
+            history.at(started_s).starts(0, "uid-a", "web", "c1");
+            history
+        };
+        history(170, 320).passes(check, Guarantee::C48, 2);
+        history(170, 400).flags(check, "did not run on n1 from 10 s to 400 s");
+        history(70, 140).flags(check, "did not run on n1 from 10 s to 140 s");
+    }
+
+    #[test]
     fn missing_container_is_flagged_unless_its_node_is_always_faulty() {
         let mut history = ClusterHistoryBuilder::new();
         put(history.at(10), "", "Running");
