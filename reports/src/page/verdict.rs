@@ -63,7 +63,7 @@ fn subjects(summary: &Summary) -> Markup {
                     td { (shares(tally(&results))) }
                     td.note {
                         div.f { (listed("FAILED:", &results.failed)) }
-                        div.skipped { (listed("not exercised:", &results.not_exercised)) }
+                        div.skipped { (unexercised(&results.not_exercised)) }
                     }
                 }
             }
@@ -75,6 +75,15 @@ fn tally(results: &Results) -> Tally {
     let [held, failed, unexercised] =
         [&results.held, &results.failed, &results.not_exercised].map(|ids| ids.len() as u64);
     Tally { held, failed, unexercised, ..Tally::default() }
+}
+
+/// Names the guarantees that were not exercised. A long list is folded, because it would hide the rest of the verdict.
+fn unexercised(ids: &[Guarantee]) -> Markup {
+    const MAX_UNFOLDED: usize = 1;
+    if ids.len() <= MAX_UNFOLDED {
+        return listed("not exercised:", ids);
+    }
+    html! { details { summary { (ids.len()) " not exercised" } (listed("", ids)) } }
 }
 
 /// Lists guarantees after a label, and keeps each name on one line with its number.
