@@ -325,6 +325,8 @@ mod tests {
             "{error}"
         );
         assert!(parse_error(&text.replace("twin = true", "twins = true")).contains("unknown field `twins`"));
+        assert!(parse_error(&text.replace("freeze_minority_", "frozen_")).contains("unknown field `frozen_permille`"));
+        assert!(parse_error(&text.replace("extensions_", "extra_")).contains("unknown field `extra_permille`"));
         assert!(parse_error(&text.replace("\"C1\"", "\"C999\"")).contains("line 2: no guarantee is called C999"));
         assert!(parse_error(&text.replace("members = 3", "members = 0")).contains("`members` must be at least 1"));
         assert!(parse_error("hello").contains("line 1"));

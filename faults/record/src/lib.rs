@@ -257,6 +257,7 @@ impl Record {
 
 /// The configuration of a trial, without its seed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Config {
     /// Name of the scenario.
     pub scenario: String,
