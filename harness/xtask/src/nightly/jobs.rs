@@ -241,8 +241,8 @@ pub const JOBS: &[Job] = &[
             r#"programs=$(harness/upstream/compare/kubernetes.sh install) && mkdir -p "$JOBS/tools/kubernetes"
     ln -sf "$programs"/kube* "$PWD/target/bench/bin/etcd" "$JOBS/tools/kubernetes""#,
         ],
-        // Rotates through the five seeds whose alarms docs/results/judging-kubernetes.md explains. Kubernetes has races
-        // that violate safety (exit code 10), which are reported without failing the job.
+        // Kubernetes has races that violate safety (exit code 10), which are reported without failing the job. Only
+        // five seeds are used, so that docs/results/judging-kubernetes.md can explain their alarms.
         steps: &[
             r#"cargo trial real --system kubernetes --minutes {{3|1}} --seed $((SEED % 5 + 1)) --out "$OUT/kubernetes" \
       --programs "$JOBS/tools/kubernetes" && exit || [ $? = 10 ]
