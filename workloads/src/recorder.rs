@@ -10,6 +10,7 @@ use record::{
     Answer, Call, Exchange, Exchanged, Operation, Outcome, ProbeAttempt, Request, TestRun, UserWrite, Watch, WatchEnd,
     WatchMessage,
 };
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// True time since the trial began, in nanoseconds.
@@ -32,6 +33,9 @@ struct History {
     operations: Vec<Operation>,
     watches: Vec<Watch>,
     writes: Vec<UserWrite>,
+    /// Writes that wait for their response, by their number.
+    pending_writes: BTreeMap<u64, UserWrite>,
+    next_write: u64,
     calls: Vec<Call>,
     tests: Vec<TestRun>,
     probes: Vec<ProbeAttempt>,
@@ -97,6 +101,13 @@ pub struct RecordedHistory {
 #[derive(Debug)]
 #[must_use = "an operation that is not completed counts as unknown"]
 pub struct PendingOperation {
+    id: u64,
+}
+
+/// A user's request in progress. Must be returned with its response.
+#[derive(Debug)]
+#[must_use = "a write that is not completed counts as unknown"]
+pub(crate) struct PendingWrite {
     id: u64,
 }
 
@@ -194,7 +205,26 @@ impl Recorder {
         (self.shared.listen)(&RecorderEvent::WatchEnded { watch: watch.index, state });
     }
 
-    /// Records a user's request to the API.
+    /// Records that a user sends a request to the API now.
+    pub(crate) fn invoke_write(&self, what: String, object: String) -> PendingWrite {
+        let outcome = Answer::Unknown { why: NO_RESPONSE.to_owned() };
+        let write = UserWrite { invoked_ns: self.now_ns(), completed_ns: Ns::MAX, what, object, outcome };
+        let mut collected = self.collected();
+        let id = collected.next_write;
+        collected.next_write += 1;
+        collected.pending_writes.insert(id, write);
+        PendingWrite { id }
+    }
+
+    /// Records the response to a user's request.
+    #[expect(clippy::needless_pass_by_value, reason = "a write completes once")]
+    pub(crate) fn complete_write(&self, pending: PendingWrite, outcome: Answer) {
+        // After the end of the trial, there is nothing left to complete.
+        let Some(write) = self.collected().pending_writes.remove(&pending.id) else { return };
+        self.wrote(UserWrite { completed_ns: self.now_ns(), outcome, ..write });
+    }
+
+    /// Records a user's request to the API that has ended.
     pub fn wrote(&self, write: UserWrite) {
         (self.shared.listen)(&RecorderEvent::Wrote(&write));
         self.collected().writes.push(write);
@@ -232,8 +262,8 @@ impl Recorder {
         self.collected().exchanges.push(Exchange { at_ns, content });
     }
 
-    /// Removes and returns the whole history; later events are lost. Operations still in progress get an unknown
-    /// outcome.
+    /// Removes and returns the whole history; later events are lost. Operations and writes still in progress get an
+    /// unknown outcome.
     pub fn finish(&self) -> RecordedHistory {
         let at_ns = self.now_ns();
         let collected = std::mem::take(&mut *self.collected());
@@ -245,6 +275,7 @@ impl Recorder {
             watch.ended_ns = at_ns;
         }
         let (mut writes, mut calls) = (collected.writes, collected.calls);
+        writes.extend(collected.pending_writes.into_values().map(|write| UserWrite { completed_ns: at_ns, ..write }));
         // Writes are recorded on completion. The sort is stable, so writes that began at the same time stay in order of
         // completion.
         writes.sort_by_key(|write| write.invoked_ns);
@@ -306,6 +337,19 @@ mod tests {
         let RecordedHistory { operations, watches, .. } = recorder.finish();
         assert!(matches!(operations[0].outcome, Outcome::Unknown { .. }));
         assert_eq!((operations[0].completed_ns, watches[0].ended_ns), (2, 2));
+    }
+
+    #[test]
+    fn writes_in_flight_at_the_end_are_unknown() {
+        let recorder = recorder();
+        let _abandoned = recorder.invoke_write("scale".into(), "a".into());
+        let answered = recorder.invoke_write("scale".into(), "b".into());
+        recorder.complete_write(answered, Answer::Ok { resource_version: 7 });
+        let writes = recorder.finish().writes;
+        let found: Vec<_> =
+            writes.iter().map(|it| (&*it.object, it.invoked_ns, it.completed_ns, &it.outcome)).collect();
+        let unknown = Answer::Unknown { why: NO_RESPONSE.to_owned() };
+        assert_eq!(found, [("a", 0, 3, &unknown), ("b", 1, 2, &Answer::Ok { resource_version: 7 })]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::selection::EnabledWorkloads;
 use client::{Client, Error};
 use http::Method;
 use mark::sometimes;
-use record::{Answer, UserWorkload, UserWrite};
+use record::{Answer, UserWorkload};
 use rt::random::Random;
 use serde_json::Value;
 use std::time::Duration;
@@ -134,15 +134,9 @@ pub(crate) async fn attempt(setting: &Setting, api: &Client, write: &ApiWrite) -
 
 /// Like [`attempt`], but also returns the body of the response, or null if there is none.
 pub(crate) async fn attempt_and_read(setting: &Setting, api: &Client, write: &ApiWrite) -> (Answer, Value) {
-    let invoked_ns = setting.recorder.now_ns();
+    let pending = setting.recorder.invoke_write(write.what.to_owned(), write.object.clone());
     let (outcome, body) = send_and_read(api, write.method.clone(), &write.path, write.content_type, &write.body).await;
-    setting.recorder.wrote(UserWrite {
-        invoked_ns,
-        completed_ns: setting.recorder.now_ns(),
-        what: write.what.to_owned(),
-        object: write.object.clone(),
-        outcome: outcome.clone(),
-    });
+    setting.recorder.complete_write(pending, outcome.clone());
     (outcome, body)
 }
 
