@@ -313,8 +313,13 @@ impl MemberLoop {
     fn process_ready(&mut self, now: Instant) {
         loop {
             self.begin_read_round(now);
-            // Work that cannot be queued for the log stays in Raft, which then applies backpressure.
-            if self.stopped.is_some() || !self.log.has_room() {
+            if self.stopped.is_some() {
+                break;
+            }
+            // Work that cannot be queued for the log stays in Raft, which then applies backpressure. The leader can
+            // still change meanwhile.
+            if !self.log.has_room() {
+                self.publish_raft_status();
                 break;
             }
             let Some(ready) = self.raft.ready() else { break };
@@ -368,6 +373,10 @@ impl MemberLoop {
         if !ready.committed.is_empty() {
             self.apply(ready.committed, now);
         }
+        self.publish_raft_status();
+    }
+
+    fn publish_raft_status(&self) {
         self.shared.set_raft_status(RaftStatus {
             term: self.raft.term(),
             role: self.raft.role(),
