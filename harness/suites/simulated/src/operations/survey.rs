@@ -33,11 +33,13 @@ pub(super) struct Surveyor {
     pub(super) last: Survey,
     /// The latest write to the administrator's cluster. It distinguishes that cluster from any other.
     anchor: u32,
+    /// The first write to that cluster. It is missing from one that a mistake founds while the real one is down.
+    origin: Option<u32>,
 }
 
 impl Surveyor {
     pub(super) fn new(shell: Arc<Shell>, writes: Arc<AtomicU32>) -> Self {
-        Self { shell, writes, known: BTreeMap::new(), last: Survey::default(), anchor: 0 }
+        Self { shell, writes, known: BTreeMap::new(), last: Survey::default(), anchor: 0, origin: None }
     }
 
     /// Surveys the servers until they are healthy or time runs out. Gives up early if nothing changes, `status` reports
@@ -85,11 +87,15 @@ impl Surveyor {
             }
         }
         let clusters = self.last.clusters();
-        let has_anchor = |cluster: &BTreeSet<&str>| {
-            cluster.iter().any(|host| self.last.servers[*host].writes.contains(&self.anchor))
+        let has = |cluster: &BTreeSet<&str>, write: u32| {
+            cluster.iter().any(|host| self.last.servers[*host].writes.contains(&write))
         };
-        let chosen = clusters.into_iter().max_by_key(|it| (has_anchor(it), it.len())).unwrap_or_default();
-        self.anchor = chosen.first().and_then(|host| self.last.servers[*host].write).unwrap_or(self.anchor);
+        let rank =
+            |it: &BTreeSet<&str>| (self.origin.is_some_and(|write| has(it, write)), has(it, self.anchor), it.len());
+        let chosen = clusters.into_iter().max_by_key(rank).unwrap_or_default();
+        let write = chosen.first().and_then(|host| self.last.servers[*host].write);
+        self.anchor = write.unwrap_or(self.anchor);
+        self.origin = self.origin.or(write);
         let working = Host::SERVERS.into_iter().filter(|host| chosen.contains(host.to_string().as_str()));
         lock(&self.shell.site).working = working.collect();
         Host::all().for_each(|host| _ = self.shell.service_log(host));
