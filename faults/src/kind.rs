@@ -216,7 +216,8 @@ kinds! {
     PartitionPrimaries = 38: "partition-primaries", Link, Members, Both, Network, true, [Links],
         Draw::partition_primaries, FaultAction::Partition { cut: Cut::Symmetric | Cut::Peers, .. },
     /// Holds back single links between servers and releases them in another order, as a congested network does.
-    LinkUnclog = 39: "link-unclog", Link, Members, Both, Never, false, [Links],
+    LinkUnclog = 39: "link-unclog", Link, Members, Both, Never, false, [Links]
+        harmless "a majority stays connected",
         Draw::link_unclog, FaultAction::Clog { .. },
     /// Restarts servers with a newer or an older store format, as an upgrade or a rollback does.
     RollingUpgrade = 42: "rolling-upgrade", Process, Members, Both, Never, false, [Versions],
@@ -284,7 +285,8 @@ kinds! {
     Reset = 30: "reset", Api, Nodes, OnlyA, Never, false, [Connections],
         Draw::reset, FaultAction::Reset { .. },
     /// Holds back what other servers send to one server while clients still reach it, as a congested link does.
-    ApiLag = 31: "api-lag", Link, Nodes, OnlyA, Never, false, [Links],
+    ApiLag = 31: "api-lag", Link, Nodes, OnlyA, Never, false, [Links]
+        harmless "a majority stays connected",
         Draw::api_lag, FaultAction::Lag { .. },
     /// Resets connections to an API server before a response is sent, as a proxy that times out does.
     ResponseDrop = 32: "response-drop", Api, Nodes, OnlyA, Never, false, [Connections],
