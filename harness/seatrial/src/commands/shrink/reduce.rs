@@ -205,7 +205,7 @@ impl<A: Attempt> Reduction<'_, A> {
         self.halved("half the apps", |config| {
             shrunk(config, |cluster| {
                 let apps = half(cluster.apps);
-                cluster.pods = (cluster.pods * apps).div_ceil(cluster.apps.max(1)).max(1);
+                cluster.pods = (cluster.pods * apps).div_ceil(cluster.apps.max(1)).max(1).min(cluster.pods);
                 cluster.apps = apps;
             });
         })?;
