@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Makes the machine a host for trials, at every boot: its address, a user with sudo, and sshd.
 set -euo pipefail
+# Without systemd-networkd, the boot does not wait until udev has loaded the driver.
+modprobe virtio_net
 ip address add "$(sed 's/.*guest\.address=\([^ ]*\).*/\1/' /proc/cmdline)/24" dev eth0
 ip link set eth0 up
 if ! id tester &>/dev/null; then
