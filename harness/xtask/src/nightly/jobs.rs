@@ -311,7 +311,8 @@ pub const JOBS: &[Job] = &[
         prepare: &[
             BUILD_PROGRAMS,
             "cargo test -p hosts --no-run",
-            "cargo xtask dist{{| --program target/debug/seaworthy}}",
+            // Three emulated machines are too slow for a program from the profile `dev`, which then sheds requests.
+            "cargo xtask dist",
         ],
         steps: &[
             r#"cargo xtask guest --archive "$DIST.tar.gz""#,
