@@ -311,8 +311,7 @@ pub const JOBS: &[Job] = &[
         prepare: &[
             BUILD_PROGRAMS,
             "cargo test -p hosts --no-run",
-            // Three emulated machines are too slow for a program from the profile `dev`, which then sheds requests.
-            "cargo xtask dist",
+            "cargo xtask dist{{| --program target/debug/seaworthy}}",
         ],
         steps: &[
             r#"cargo xtask guest --archive "$DIST.tar.gz""#,
