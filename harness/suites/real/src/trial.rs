@@ -32,11 +32,13 @@ use crate::supervisor::{Observed, Supervisor};
 use api::core::v1::Node;
 use client::{Client, ClientConfig, ListOptions};
 use faults::aim::Host;
-use faults::{Kind, Ns, Schedule};
+use faults::{FOREVER_NS, Kind, Ns, Schedule};
 use record::{ClusterHistory, Guarantee, Injection, Panic, Record, Vantage};
+use rt::Live;
 use rt::task::AbortOnDrop;
 use std::time::{Duration, Instant};
-use workloads::{RecordedHistory, Recorder, cluster};
+use workloads::cluster::{self, Phases, Probing};
+use workloads::{RecordedHistory, Recorder};
 
 /// The guarantees that cannot be checked here, with the reasons.
 pub const NOT_JUDGED: [(&[Guarantee], &str); 6] = [
@@ -85,7 +87,9 @@ pub async fn run(order: &Order, plan: Plan) -> Result<Record, Error> {
     }
     let leadership = Leadership::follow(&admin, store_leader, &schedule);
     let recorder = Recorder::new(move || clock.now_ns(), |_| {});
-    let users = users(order, &recorder, admin.clone());
+    // A reboot may outlast the fault phase by minutes, so the end is not known before the last fault has healed.
+    let phases = Live::new(Phases { healed_ns: FOREVER_NS, ended_ns: FOREVER_NS, ..Phases::of(&order.config) });
+    let users = users(order, &recorder, admin.clone(), &phases);
     let runtimes = runtimes.into_iter().map(|runtime| runtime.victim).collect();
     let victims = Victims { placement, daemons: supervisor.victims(), runtimes };
     let injector = Injector::new(&schedule, victims, order.config.faults_ns);
@@ -93,7 +97,9 @@ pub async fn run(order: &Order, plan: Plan) -> Result<Record, Error> {
     let injections = inject_faults(order, injector, &mut supervisor, &leadership, clock, &is_active).await?;
     drop(leadership);
 
-    let calm_until_ns = clock.now_ns() + order.config.calm_ns;
+    let healed_ns = clock.now_ns();
+    let calm_until_ns = healed_ns + order.config.calm_ns;
+    phases.set(Phases { healed_ns, ended_ns: calm_until_ns, ..phases.get() });
     while clock.now_ns() < calm_until_ns {
         supervisor.poll()?;
         rt::time::sleep(FAULT_POLL_INTERVAL).await;
@@ -194,7 +200,7 @@ fn is_ready(node: &Node) -> bool {
 }
 
 /// Starts the users of all client hosts. They run until they have cleaned up or the result is dropped.
-fn users(order: &Order, recorder: &Recorder, api: ClientConfig) -> Vec<AbortOnDrop<()>> {
+fn users(order: &Order, recorder: &Recorder, api: ClientConfig, phases: &Live<Phases>) -> Vec<AbortOnDrop<()>> {
     let setting = cluster::Setting {
         recorder: recorder.clone(),
         api,
@@ -207,7 +213,8 @@ fn users(order: &Order, recorder: &Recorder, api: ClientConfig) -> Vec<AbortOnDr
         has_disks: false,
     };
     let hosts = 0..order.config.client_hosts;
-    let probes = order.vantage.judges(Guarantee::C112).then(|| cluster::probe_api(setting.clone().into()));
+    let probing = Probing { phases: phases.clone(), ..setting.clone().into() };
+    let probes = order.vantage.judges(Guarantee::C112).then(|| cluster::probe_api(probing));
     let clients = hosts.map(|host| cluster::run_host(setting.clone(), host)).chain(probes);
     clients.map(|client| rt::task::spawn("client host", client).abort_on_drop()).collect()
 }
