@@ -389,6 +389,22 @@ fn leader_with_a_stalled_disk_transfers_leadership() {
 }
 
 #[test]
+fn follower_whose_log_is_stuck_reports_the_loss_of_its_leader() {
+    check(|cluster| async move {
+        let leader = cluster.leader().await;
+        let follower = leader % 3 + 1;
+        cluster.world.set_disk(cluster.hosts[&follower], DiskFaults { stalled: true, ..DiskFaults::default() });
+        // These are more writes than the follower can queue for its log.
+        let client = cluster.client_of(&[leader]);
+        for _ in 0..200 {
+            put(&client, "a", "1").await;
+        }
+        (1..=3).filter(|id| *id != follower).for_each(|id| cluster.kill(id));
+        cluster.until("no leader", s(10), |cluster| (cluster.member(follower).view().leader == 0).then_some(())).await;
+    });
+}
+
+#[test]
 fn a_member_refuses_growth_beyond_the_quota_of_another() {
     with_cluster(
         1,

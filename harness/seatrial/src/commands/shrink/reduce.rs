@@ -205,12 +205,12 @@ impl<A: Attempt> Reduction<'_, A> {
         self.halved("half the apps", |config| {
             shrunk(config, |cluster| {
                 let apps = half(cluster.apps);
-                cluster.pods = (cluster.pods * apps).div_ceil(cluster.apps.max(1)).max(1).min(cluster.pods);
+                cluster.pods = (cluster.pods * apps).div_ceil(cluster.apps.max(1));
                 cluster.apps = apps;
             });
         })?;
         self.halved("half the pods", |config| {
-            shrunk(config, |cluster| cluster.pods = half(cluster.pods).max(cluster.apps));
+            shrunk(config, |cluster| cluster.pods = half(cluster.pods).max(cluster.apps).min(cluster.pods));
         })?;
         self.halved("half the nodes", |config| shrunk(config, |cluster| cluster.nodes = half(cluster.nodes)))?;
         self.halved("half the users' writes", |config| {
@@ -377,6 +377,15 @@ mod tests {
         let (best, done, _) = reduced(1000, |_| true);
         assert!(done);
         assert!(best.faults.is_empty(), "{best:?}");
+    }
+
+    #[test]
+    fn a_trial_without_pods_gets_none() {
+        let mut without_pods = case();
+        without_pods.config.cluster.iter_mut().for_each(|cluster| cluster.pods = 0);
+        let mut fails = Fails { when: |_: &Case| true, tried: 0, most: 1000, kept: vec![] };
+        let best = reduce(without_pods, None, &mut fails).0;
+        assert_eq!(best.config.cluster.map(|cluster| (cluster.apps, cluster.pods)), Some((1, 0)));
     }
 
     #[test]
