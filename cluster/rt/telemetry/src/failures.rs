@@ -179,8 +179,8 @@ impl Action {
     /// Warns when a failure begins to last, and again only if it has spread.
     fn log(&mut self) {
         let Some(failure) = self.failure() else {
-            if self.warned.take().is_some() {
-                tracing::info!(action = self.name, "a failure has ended");
+            if let Some((_, subjects)) = self.warned.take() {
+                tracing::info!(action = with_subjects(&self.name, &subjects), "a failure has ended");
             }
             return;
         };
@@ -197,11 +197,16 @@ impl Action {
 /// One line, without the control characters that a node or a webhook may have sent.
 impl Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (named, others) = self.subjects.split_at(self.subjects.len().min(NAMED_SUBJECTS));
-        let more = if others.is_empty() { "" } else { " and others" };
-        let what = format!("{} {}{more}", self.action, named.join(", "));
-        f.write_str(&format!("cannot {}: {}", what.trim_end(), self.cause).replace(char::is_control, " "))
+        let cause = self.cause.replace(char::is_control, " ");
+        write!(f, "cannot {}: {cause}", with_subjects(&self.action, &self.subjects))
     }
+}
+
+/// Returns an action with its first subjects, in one line.
+fn with_subjects(action: &str, subjects: &[String]) -> String {
+    let (named, others) = subjects.split_at(subjects.len().min(NAMED_SUBJECTS));
+    let more = if others.is_empty() { "" } else { " and others" };
+    format!("{action} {}{more}", named.join(", ")).trim_end().replace(char::is_control, " ")
 }
 
 #[cfg(test)]
