@@ -22,6 +22,9 @@ use workloads::selection::EnabledWorkloads;
 /// Time without faults at the end: the time limit for convergence, plus time to observe it.
 const CALM_NS: Ns = 110 * SECOND;
 
+/// One write in ten seconds, which leaves an emulated machine time for each rollout.
+const LIGHT_WRITES_PER_KS: u32 = 100;
+
 /// The system, hosts, workload and faults of a trial.
 #[derive(Clone, Debug)]
 pub struct Order {
@@ -141,6 +144,16 @@ impl Order {
         cluster.size.memory_megabytes = (refusal == Refusal::MemoryLimit).then_some(MEMORY_MEGABYTES);
         self.config.cluster = Some(cluster);
         Self { refusal: Some(refusal), ..self }.judged_from_outside()
+    }
+
+    /// Leaves only the probes, and users who rarely change one small Deployment.
+    #[must_use]
+    pub fn with_light_load(mut self) -> Self {
+        let cluster = self.cluster();
+        self.config.cluster =
+            Some(Cluster { apps: 1, pods: cluster.nodes, writes_per_ks: LIGHT_WRITES_PER_KS, ..cluster });
+        self.config.workloads = Some(BTreeSet::new());
+        self
     }
 
     fn hosts(&self) -> faults::Hosts {

@@ -311,16 +311,20 @@ pub const JOBS: &[Job] = &[
         prepare: &[
             BUILD_PROGRAMS,
             "cargo test -p hosts --no-run",
-            "cargo xtask dist{{| --program target/debug/seaworthy}}",
+            // In emulation, a program from the profile `dev` is too slow for a trial: it sheds requests.
+            "{{true|cargo build --release --bin seaworthy && strip -o target/seaworthy target/release/seaworthy}}",
+            "cargo xtask dist{{| --program target/seaworthy}}",
         ],
         steps: &[
             r#"cargo xtask guest --archive "$DIST.tar.gz""#,
             r#"cargo xtask guest --power-cut --archive "$DIST.tar.gz""#,
             r#"cargo xtask first-boot --archive "$DIST.tar.gz""#,
             "cargo xtask hosts -- cargo test -p hosts -- --ignored machines::",
-            // With this seed the clock steps come first: faults are skipped while a host reboots.
-            r#"cargo xtask hosts -- cargo trial real --minutes 1 --seed 20 --outside --program "$DIST/bin/seaworthy" \
-      --faults clock-offset,clock-steps,power-loss --hosts target/guest/hosts/hosts.toml --out "$OUT""#,
+            // With this seed the clock steps come first: faults are skipped while a host reboots. Only one host
+            // reboots: on two cores, three emulated servers that start at once need over a minute to run a pod.
+            r#"cargo xtask hosts -- cargo trial real --minutes 1 --seed 42 --outside --light \
+      --faults clock-offset,clock-steps,power-loss --hosts target/guest/hosts/hosts.toml \
+      --program "$DIST/bin/seaworthy" --out "$OUT""#,
         ],
     },
     Job {

@@ -73,6 +73,10 @@ pub struct Real {
     #[arg(long, value_enum, requires = "minutes")]
     #[arg(conflicts_with_all = ["faults", "matrix_case", "hosts", "system", "etcd"])]
     pub refusal: Option<Refusal>,
+    /// Run only the probes and one small Deployment, for slow or emulated machines; exercises fewer guarantees
+    #[serde(default)]
+    #[arg(long, requires = "minutes")]
+    pub light: bool,
     /// Bugs to plant in `seaworthy`, or to switch on in a --program that has them
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', requires = "minutes")]
     pub mutants: Vec<String>,
@@ -123,6 +127,7 @@ impl Real {
             self.matrix_case.then(|| "--cell".to_owned()),
             self.refusal.and_then(|it| it.to_possible_value()).map(|it| format!("--refusal {}", it.get_name())),
             self.outside.then(|| "--outside".to_owned()),
+            self.light.then(|| "--light".to_owned()),
             (!faults.is_empty()).then(|| format!("--faults {}", faults.join(","))),
             (!self.mutants.is_empty()).then(|| format!("--mutants {}", quoted(&self.mutants.join(",")))),
         ];

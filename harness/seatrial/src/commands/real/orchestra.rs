@@ -128,6 +128,9 @@ fn order(arguments: &Real, minutes: u32, directory: &Path) -> anyhow::Result<Ord
     if arguments.outside || arguments.etcd.is_some() || arguments.system == arguments::System::Kubernetes {
         order = order.judged_from_outside();
     }
+    if arguments.light {
+        order = order.with_light_load();
+    }
     if let Some(refusal) = arguments.refusal {
         return Ok(order.with_refusal(refusal));
     }
