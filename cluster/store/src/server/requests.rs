@@ -117,7 +117,9 @@ impl MemberLoop {
     /// Converts a request that has to go through the log to its action.
     fn action(&mut self, request: Request) -> Result<Action, ClientError> {
         if let Some(problem) = self.shared.loss() {
-            return Err(ClientError::Unavailable(problem));
+            // Other machines log this error, and its remedy does not apply to them.
+            let name = &self.config.own().name;
+            return Err(ClientError::Unavailable(format!("the server {name} takes no writes: {problem}")));
         }
         if let Request::Compact(compact) = &request {
             mark::compacts(compact.revision);

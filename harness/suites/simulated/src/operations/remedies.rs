@@ -38,6 +38,9 @@ pub(super) struct Situation {
     pub(super) has_waited: bool,
 }
 
+/// The remedies for a server that its API sends to clients. In an agent's log, they are not about the agent's machine.
+const QUOTED_BY_AGENTS: [Remedy; 3] = [Remedy::ReturnFiles, Remedy::GiveJoin, Remedy::RestoreSnapshot];
+
 /// Returns the advice in the log of `host`, or in the problems that `status` lists there.
 pub(super) fn read(text: &str, host: Host, is_status: bool, site: &Site) -> Vec<Advice> {
     let mut advice = Vec::new();
@@ -45,7 +48,8 @@ pub(super) fn read(text: &str, host: Host, is_status: bool, site: &Site) -> Vec<
         let names = line.split_once(": ").map(|(names, _)| names.split(", ").collect::<Vec<_>>());
         let names =
             names.filter(|names| is_status && names.iter().all(|name| !name.contains(' ') && *name != "seaworthy"));
-        for remedy in Remedy::find(line) {
+        let is_quoted = |remedy: &Remedy| matches!(host, Host::Node(_)) && QUOTED_BY_AGENTS.contains(remedy);
+        for remedy in Remedy::find(line).into_iter().filter(|remedy| !is_quoted(remedy)) {
             let Some(names) = &names else {
                 advice.push(Advice { remedy, name: site.name(host), host: Some(host) });
                 continue;
