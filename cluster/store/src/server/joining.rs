@@ -12,7 +12,7 @@
 //! **Invariant:** damaged files are set aside only after a majority has committed the successor's admission
 //! (`damaged_files_are_set_aside_only_while_the_others_form_a_majority`).
 
-use super::peer::inquiry::{Description, Inquiry, Replies, Reply, descriptions, query_all};
+use super::peer::inquiry::{Description, Inquiry, Replies, Reply, descriptions, query_all, silent_leader};
 use super::shared::MemberState;
 use super::storage::{self, Opened};
 use super::{MemberConfig, MembershipError, Refusal, StartError};
@@ -113,10 +113,13 @@ impl Newcomer {
                 Remedy::ChooseAnotherName
             )));
         }
+        let fellows = members.map(|(_, member)| member).filter(|member| member.identity.cluster == identity.cluster);
         Ok(if !roster.is_agreed() {
             Step::Wait(super::membership::frozen_members())
         } else if *leads {
             Step::Apply { leader: address.clone(), cluster: roster.cluster }
+        } else if let Some(why) = silent_leader(fellows) {
+            Step::Wait(why)
         } else {
             Step::Wait(format!(
                 "the cluster has no leader, and only a majority of its members can admit another; {}",

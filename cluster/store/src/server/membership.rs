@@ -1,13 +1,13 @@
 //! Roster changes: the loop proposes the decisions of [`plan`] while it leads, and adopts those that are applied.
 
 use super::member_loop::{MemberLoop, TICK};
-use super::peer::inquiry::{Description, Inquiry, Reply, query_all, query_local};
+use super::peer::inquiry::{Description, Inquiry, Reply, query_all, query_local, silent_leader};
 use super::requests::INTERNAL_REQUEST_ID;
 use super::{Local, MembershipError, Refusal};
 use crate::command::{Action, Command};
 use crate::format::Format;
 use crate::roster::plan::{self, DOWN_TIMEOUT, Observations, Observed, WRITE_TIMEOUT};
-use crate::roster::{Roster, random_id};
+use crate::roster::{MemberAddress, Roster, random_id};
 use raft::{Index, NONE, NodeId, Role};
 use remedy::Remedy;
 use rt::task::BoxFuture;
@@ -71,6 +71,7 @@ impl MemberLoop {
             self.on_overdue(from);
         }
         let is_removal = matches!(inquiry, Inquiry::Remove { .. });
+        let leads = self.raft.role() == Role::Leader;
         let decides = roster.is_agreed() && self.raft.can_change_voters();
         let objection = match decides.then(|| self.decide(&roster, inquiry)).flatten() {
             Some(Ok(next)) => {
@@ -83,9 +84,11 @@ impl MemberLoop {
                 }
                 Some(objection)
             }
-            None => None,
+            None => roster.members.get(&self.raft.leader()).filter(|_| !leads).map(|leader| {
+                let MemberAddress { name, peer, .. } = &leader.address;
+                MembershipError::Unavailable(format!("only the leader, {name} at {peer}, can change the members"))
+            }),
         };
-        let leads = self.raft.role() == Role::Leader;
         Reply::Member(Description { identity: self.shared.identity(), leads, roster: (*roster).clone(), objection })
     }
 
@@ -179,6 +182,7 @@ impl Local {
                 return Err(MembershipError::Refused(frozen_members()));
             }
             let (began, config) = (Instant::now(), &self.shared.config);
+            let mut obstacle = None;
             while began.elapsed() < REMOVAL_TIMEOUT {
                 let roster = self.roster();
                 if roster.has_removed(id) {
@@ -187,6 +191,7 @@ impl Local {
                 let inquiry = Inquiry::Remove { cluster: roster.cluster, id, waited: began.elapsed() };
                 let own = query_local(&self.inbox, inquiry.clone()).await;
                 let others = query_all(config.addresses(&[&roster]), &config.peer_tls, &inquiry).await;
+                let mut members = Vec::new();
                 for reply in own.into_iter().chain(others.into_values()) {
                     let Reply::Member(member) = reply else { continue };
                     // A member does not receive the entry that removes it.
@@ -196,13 +201,13 @@ impl Local {
                     if let Some(refused @ MembershipError::Refused(_)) = member.objection {
                         return Err(refused);
                     }
+                    members.push(member);
                 }
+                obstacle = silent_leader(members.iter().filter(|member| member.roster.cluster == roster.cluster));
                 sleep(TICK).await;
             }
-            Err(MembershipError::Unavailable(format!(
-                "no majority has committed the removal in time; {}",
-                Remedy::StartOrRecover
-            )))
+            let no_majority = || format!("no majority has committed the removal in time; {}", Remedy::StartOrRecover);
+            Err(MembershipError::Unavailable(obstacle.unwrap_or_else(no_majority)))
         })
     }
 }

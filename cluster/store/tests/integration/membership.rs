@@ -135,6 +135,22 @@ fn empty_disk_cannot_lose_acknowledged_writes() {
 }
 
 #[test]
+fn a_leader_that_one_machine_cannot_reach_is_not_reported_as_lost() {
+    with_cluster(2, small, |cluster| async move {
+        let leader = cluster.agree().await.leader;
+        let (apart, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        let reason = format!("only the leader, s{leader} at s{leader}:2380, can change the members, and it does not");
+        // The test's own host sends the inquiries of a removal.
+        cluster.world.cut(cluster.client_host, cluster.hosts[&leader]);
+        let error = cluster.member(apart).local().remove_member(other).await.unwrap_err();
+        assert!(error.to_string().starts_with(&reason), "{error}");
+        cluster.world.cut(cluster.hosts[&apart], cluster.hosts[&leader]);
+        cluster.restart_on(apart, Files::new());
+        cluster.waits_because(apart, &reason).await;
+    });
+}
+
+#[test]
 fn every_member_of_an_upgraded_cluster_is_replaced_but_not_before_the_format_is_agreed() {
     with_cluster(3, of_format_3, |cluster| async move {
         put(&cluster.client(), "a", "1").await;

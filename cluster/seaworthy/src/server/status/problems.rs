@@ -50,7 +50,7 @@ pub(super) fn of_cluster(
     for (member, answer) in answers {
         let mut problems = match &answer.status {
             // Certificates cannot be judged until the clocks agree.
-            Ok(server) if !clocks.is_empty() => operational_problems(server),
+            Ok(server) if !clocks.is_empty() => operational_problems(server).iter().map(without_recovery).collect(),
             Ok(server) => of_server(server, now),
             Err(Absence::Unverified(Unverified::Validity) | Absence::Unauthorized) if !clocks.is_empty() => Vec::new(),
             Err(Absence::Silent) if let Some(witness) = witness(member, answers, own) => {
@@ -89,6 +89,11 @@ pub(super) fn of_cluster(
     let nodes = nodes.into_iter().map(|(node, problem)| format!("{node}: {problem}"));
     let settings = settings::differences(&settings).into_iter().chain(settings::missing_names(&tls_names));
     majority.into_iter().chain(clocks).chain(named).chain(settings).chain(nodes).collect()
+}
+
+/// Removes the advice to recover. A server with a wrong clock cannot tell whether the others are lost.
+fn without_recovery(problem: impl AsRef<str>) -> String {
+    problem.as_ref().replace(&format!("; {}", Remedy::StartOrRecover), "")
 }
 
 /// Returns the lasting failures of a server, without those that follow from its not being ready.
@@ -287,6 +292,14 @@ mod tests {
         for absence in [Absence::Unverified(Unverified::Identity(String::new())), Absence::Unauthorized] {
             assert_eq!(Remedy::find(&beside(absence, None)), [Remedy::KeepOneCluster]);
         }
+    }
+
+    #[test]
+    fn no_recovery_is_advised_while_a_clock_is_wrong() {
+        let answer = |status, offset| StatusResult { status: Ok(status), offset_seconds: Some(offset) };
+        let waiting = ServerStatus { unready: Some(format!("no leader; {}", Remedy::StartOrRecover)), ..healthy(2) };
+        let servers = [(MemberRole::Leader, answer(healthy(1), 0)), (MemberRole::Voter, answer(waiting, 10_800))];
+        assert_eq!(Remedy::find(&find_problems(servers)), [Remedy::CorrectClock]);
     }
 
     #[test]

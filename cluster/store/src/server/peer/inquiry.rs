@@ -60,7 +60,7 @@ pub struct Description {
     pub identity: Identity,
     pub leads: bool,
     pub roster: Roster,
-    /// A leader's reason for not proposing the requested change.
+    /// A leader's reason for not proposing the requested change. A follower names its leader here.
     pub objection: Option<MembershipError>,
 }
 
@@ -73,6 +73,16 @@ pub fn descriptions(replies: &Replies) -> impl Iterator<Item = (&String, &Descri
         Reply::Member(member) => Some((address, member)),
         Reply::Empty { .. } | Reply::Joining => None,
     })
+}
+
+/// Returns the problem of these members of one cluster, if they follow a leader that has not replied. Their cluster has
+/// a majority, so it must not be recovered.
+pub fn silent_leader<'a>(mut members: impl Iterator<Item = &'a Description> + Clone) -> Option<String> {
+    if members.clone().any(|member| member.leads) {
+        return None;
+    }
+    let objection = members.find_map(|member| member.objection.as_ref())?;
+    Some(format!("{objection}, and it does not answer; check the network and the clocks of both machines"))
 }
 
 /// Queries all `addresses` concurrently. Omits those that do not reply in time.
