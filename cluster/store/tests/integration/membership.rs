@@ -138,7 +138,8 @@ fn empty_disk_cannot_lose_acknowledged_writes() {
 fn a_leader_that_one_machine_cannot_reach_is_not_reported_as_lost() {
     with_cluster(2, small, |cluster| async move {
         let leader = cluster.agree().await.leader;
-        let (apart, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        let apart = leader % 3 + 1;
+        let other = apart % 3 + 1;
         let reason = format!("only the leader, s{leader} at s{leader}:2380, can change the members, and it does not");
         // The test's own host sends the inquiries of a removal.
         cluster.world.cut(cluster.client_host, cluster.hosts[&leader]);
