@@ -377,8 +377,9 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// `status` fail. The same holds for servers of one cluster with different settings.
     C101 "split clusters" Operations Safety "Split clusters and config drift are rejected or reported."
         => Operations(operations::splits_are_reported);
-    /// `status` succeeds only if all members accept writes, the server's kubeconfig works, and no node runs twice. It
-    /// reports the clock of a listening server that is {WRONG_CLOCK_S} off, and does not advise `recover` for it.
+    /// `status` succeeds only if all members accept writes, the server's kubeconfig works, and, from store format 4 on,
+    /// no node runs twice. It reports the clock of a listening server that is {WRONG_CLOCK_S} off, and does not advise
+    /// `recover` for it.
     C102 "accurate status" Operations Safety "`status` succeeds only for a healthy cluster."
         => Operations(operations::status_is_honest);
     /// Following the printed remedies leads back to one healthy cluster, with all its nodes, and loses no further
