@@ -191,6 +191,7 @@ impl MemberLoop {
                 () = &mut alarm => {
                     let now = Instant::now();
                     self.tick(now);
+                    self.hand_over_if_slow(now - alarm.deadline().min(now));
                     // Ticks missed while the process was suspended are skipped: it could not receive messages from the
                     // leader meanwhile.
                     alarm = sleep_until((alarm.deadline() + TICK).max(now));
@@ -292,18 +293,19 @@ impl MemberLoop {
             mark::sometimes!("leader with a stalled disk hands over");
             self.raft.transfer_leadership(NONE);
         }
-        self.hand_over_if_slow();
         if let Some(since) = self.closing {
             self.close(since, now);
         }
     }
 
-    fn hand_over_if_slow(&mut self) {
+    /// Transfers leadership if this member is too slow. `delay` is the time by which the current tick is late.
+    fn hand_over_if_slow(&mut self, delay: Duration) {
         let voters = self.raft.voters();
         let is_heard = |id: &&NodeId| self.contacts.members.get(id).is_some_and(|it| it.silence < DOWN_TIMEOUT);
         let is_dispensable =
             self.raft.role() == Role::Leader && 2 * voters.iter().filter(is_heard).count() > voters.len();
-        if self.handover.tick(is_dispensable.then(|| self.raft.last_index()), self.shared.applied()) {
+        let skipped = u32::try_from(delay.as_millis() / TICK.as_millis()).unwrap_or(u32::MAX);
+        if self.handover.tick(is_dispensable.then(|| self.raft.last_index()), self.shared.applied(), skipped) {
             mark::sometimes!("a slow leader hands over");
             self.raft.transfer_leadership(NONE);
         }
