@@ -101,7 +101,7 @@ pub struct Takeover {
     pub timing: LeaseTiming,
     /// The [identities](LeaseConfig::identity) of the hosts that have stopped responding.
     pub silent_hosts: BTreeSet<String>,
-    /// True if this host alone is far from the others. Each write of its leader then takes long, so it resigns.
+    /// True if this host is far from a majority of the hosts. Each write of its leader then takes long, so it resigns.
     pub is_far: bool,
 }
 

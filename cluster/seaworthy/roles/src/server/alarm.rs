@@ -169,7 +169,7 @@ impl Alarm {
             peer.service.record_for(name, lasting_flaw(peer.flaws.make_contiguous()));
         }
         self.core.set_far(are_all_slow(&probes));
-        self.is_far.set(!self.store.leads() && is_only_far_server(&probes));
+        self.is_far.set(!self.store.leads() && is_far_from_most(&probes));
     }
 }
 
@@ -239,9 +239,9 @@ fn are_all_slow(probes: &[Probe]) -> bool {
     !probes.is_empty() && probes.iter().all(|it| it.is_slow)
 }
 
-/// Returns whether all other servers respond slowly, and none of them says the same about its own peers.
-fn is_only_far_server(probes: &[Probe]) -> bool {
-    are_all_slow(probes) && !probes.iter().any(|it| it.is_far)
+/// Returns whether all other servers respond slowly, and fewer than half of them say the same about their own peers.
+fn is_far_from_most(probes: &[Probe]) -> bool {
+    are_all_slow(probes) && 2 * probes.iter().filter(|it| it.is_far).count() < probes.len()
 }
 
 /// Returns the last flaw if most rounds have had one, unless they were a single outage that is over.
@@ -260,10 +260,10 @@ mod tests {
         // Each peer is `q`uick, `s`low, or slow and `f`ar from its own peers.
         let is_far = |peers: &str| {
             let probe = |state| Probe { flaw: None, is_slow: state != 'q', is_far: state == 'f' };
-            is_only_far_server(&Vec::from_iter(peers.chars().map(probe)))
+            is_far_from_most(&Vec::from_iter(peers.chars().map(probe)))
         };
-        assert!(["ss", "ssss"].into_iter().all(is_far));
-        assert!(!["", "qs", "sf", "ff"].into_iter().any(is_far));
+        assert!(["ss", "ssss", "sssf"].into_iter().all(is_far));
+        assert!(!["", "qs", "sf", "ff", "ssff"].into_iter().any(is_far));
     }
 
     #[test]
