@@ -121,7 +121,8 @@ const MAX_ATTEMPTS: u32 = 2;
 /// The remedies that a repair has followed so far.
 #[derive(Default)]
 pub(super) struct Repair {
-    attempts: BTreeMap<Advice, u32>,
+    /// Counted by advice, and by step if the advice is to continue a rotation.
+    attempts: BTreeMap<(Advice, Vec<String>), u32>,
 }
 
 impl Repair {
@@ -135,7 +136,8 @@ impl Repair {
             return Some(vec![(*host, Action::start(unit.usual.clone()))]);
         }
         let advised = advice.into_iter().find_map(|advice| {
-            let attempts = self.attempts.entry(advice.clone()).or_default();
+            let steps = (advice.remedy == Remedy::ContinueRotation).then(|| situation.rotation_steps.clone());
+            let attempts = self.attempts.entry((advice.clone(), steps.unwrap_or_default())).or_default();
             let actions = follow(advice, situation, site).filter(|it| !it.is_empty() && *attempts < MAX_ATTEMPTS)?;
             *attempts += 1;
             Some(actions)
