@@ -28,7 +28,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C5 "one leader" Store Safety "A term has at most one leader." => Store(store::c5_one_leader_per_term::check)
         marks ["vote granted"];
     /// While a majority of the voters is connected, its disks respond and its clocks drift within bounds, a write
-    /// commits within {bound}. After the faults, every server catches up and votes within the same time.
+    /// commits within {bound}. After the faults, every server catches up and votes within the same time. A restored
+    /// cluster is not checked while its clients write to the former one.
     C6 "store progress" Store Liveness(PROGRESS_NS) "Writes commit while a majority is healthy and connected."
         => Store(store::c6_majorities_progress::check) assumes [Health];
     /// A watch is ordered, unique, reliable, atomic, resumable and bookmarkable. A watch that starts too far back gets
@@ -254,7 +255,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C65 "pod files" Volumes Liveness(REFRESH_NS) "The files of pods converge to the API."
         => Cluster(volumes::c65_files_of_pods::check) assumes [Health NoRestore NumberedNodes];
     /// A controller or scheduler has queued everything that a newly elected one would do at once with the same caches.
-    /// A write that would conflict with a change that the caches lack does not count.
+    /// A write that would conflict with a change that the caches lack does not count. As in Kubernetes, a DaemonSet
+    /// may back off before it replaces a failed pod.
     C66 "missed work" Controllers Safety "No controller or scheduler misses work."
         => Cluster(controllers::c66_overlooked_work::check) assumes [NoRestore RecordedRequests];
     /// The status of a ReplicaSet, Deployment, StatefulSet, DaemonSet, Job, disruption budget or quota eventually

@@ -111,6 +111,8 @@ struct History<'a> {
     leases: std::collections::BTreeMap<i64, leases::Lease<'a>>,
     /// Compactions by members of the store: the first revision that remained, and the time.
     compactions: Vec<(i64, Ns)>,
+    /// The times at which a cluster from before a restore acknowledged a write instead of this one.
+    diverted_writes: Vec<Ns>,
 }
 
 impl<'a> History<'a> {
@@ -131,6 +133,7 @@ impl<'a> History<'a> {
             timeline: timeline::Timeline::new(record),
             leases: leases::leases(record),
             compactions: compactions.collect(),
+            diverted_writes: Vec::new(),
         }
     }
 

@@ -15,8 +15,8 @@ use crate::log::Log;
 use crate::{Assessment, History, cluster, store_verdicts};
 use faults::Ns;
 use record::{
-    Assumption, ClusterEvent, Guarantee, KeyValue, MAX_VIOLATIONS, Observation, Outcome, Quorum, Record, Restore,
-    Verdict, Watch, WatchEvent,
+    Assumption, ClusterEvent, Guarantee, KeyValue, MAX_VIOLATIONS, Observation, Operation, Outcome, Quorum, Record,
+    Reply, Restore, Verdict, Watch, WatchEvent,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,8 @@ pub(crate) fn judge(record: &Record) -> Assessment {
     let (mut verdicts, mut inherited) = (vec![ids_are_new(record)], Vec::new());
     for number in 0..=restores.len() {
         let part = part(record, number, std::mem::take(&mut inherited));
-        verdicts.extend(store_verdicts(&History::new(&part)));
+        let history = History { diverted_writes: diverted_writes(record, number), ..History::new(&part) };
+        verdicts.extend(store_verdicts(&history));
         let log = Log::new(&part);
         if let Some(restore) = restores.get(number) {
             verdicts.extend([keeps_writes(&log, restore), raises_revision(&log, restore)]);
@@ -72,6 +73,15 @@ fn part(record: &Record, number: usize, inherited: Vec<Observation>) -> Record {
         part.healed_ns = record.ended_ns;
     }
     part
+}
+
+/// Returns the times at which the clusters before `number` acknowledged writes.
+fn diverted_writes(record: &Record, number: usize) -> Vec<Ns> {
+    let is_diverted = |op: &&Operation| match op.outcome {
+        Outcome::Ok { revision, reply: Reply::Txn { .. }, .. } => record.membership.cluster_with(revision) < number,
+        Outcome::Ok { .. } | Outcome::Refused { .. } | Outcome::Unknown { .. } => false,
+    };
+    record.operations.iter().filter(is_diverted).map(|op| op.completed_ns).collect()
 }
 
 fn first_revision(watch: &Watch) -> i64 {
@@ -160,9 +170,9 @@ fn merged(mut verdicts: Vec<Verdict>) -> Vec<Verdict> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history_builder::HistoryBuilder;
-    use record::Guarantee::{C1, C2, C4, C5, C7};
-    use record::{DirectoryChange, Identity, KeyRange, Reply, Request, WatchEnd, WatchMessage};
+    use crate::history_builder::{HistoryBuilder, seconds};
+    use record::Guarantee::{C1, C2, C4, C5, C6, C7};
+    use record::{DirectoryChange, Identity, KeyRange, Request, VoterSet, WatchEnd, WatchMessage};
 
     /// Writes `a`, takes a snapshot, writes `b`, and restores the snapshot on member 1, which leads in the same term.
     fn restored() -> HistoryBuilder {
@@ -227,6 +237,23 @@ mod tests {
         with(|it| it.keys.clear()).flags(C2, "does not have a");
         with(|it| it.keys[0].version = 9).flags(C2, "does not have a");
         with(|it| it.revision = 3).flags(C4, "went back to revision 3");
+    }
+
+    #[test]
+    fn a_restored_cluster_must_commit_once_its_clients_leave_the_old_one() {
+        let mut history = restored();
+        let configurations = vec![VoterSet { staying: [1].into(), ..VoterSet::default() }];
+        history.record.membership.quorums.push(Quorum { at_ns: history.now(), configurations });
+        read_restored(&mut history, "b", vec![]);
+        for _ in 0..30 {
+            history.wait(seconds(1));
+            history.put("a", "in the old cluster");
+        }
+        read_restored(&mut history, "b", vec![]);
+        holds(&history);
+        history.wait(seconds(30));
+        read_restored(&mut history, "b", vec![]);
+        history.flags(C6, "committed nothing");
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! C6: while a majority of members is connected, with working disks and bounded clock drift, writes commit in time.
 //! After the faults, every member catches up and votes.
 //!
-//! This needs a constant load. The harness has a client that sends requests to every member several times per second,
-//! and nothing is checked before the first operation or after the last.
+//! This needs a constant load. The harness has a client that writes several times per second. Nothing is checked before
+//! the first operation or after the last, nor while the members from before a restore take the clients' writes.
 
 use super::timeline::{WorkingMajority, shown};
 use crate::History;
@@ -21,7 +21,9 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
     let Some((begin_ns, end_ns)) = load_interval(h.record) else {
         return findings.verdict();
     };
-    let commits = commits(h.record);
+    let mut commits = commits(h.record);
+    commits.extend(&h.diverted_writes);
+    commits.sort_unstable();
     let mut windows: BTreeSet<Ns> = BTreeSet::new();
     // Keyed by the end of the gap. Several majorities see the same gap, and the one that was able to work for longest
     // sees most of it.
@@ -47,6 +49,8 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
             }
         }
     }
+    let diverted: BTreeSet<Ns> = h.diverted_writes.iter().map(|at_ns| at_ns / STEP_NS).collect();
+    windows.retain(|window| diverted.range(window..&(window + PROGRESS_NS / STEP_NS)).next().is_none());
     findings.tested(windows.len() as u64);
     for WorkingMajority { from_ns, until_ns, majority } in gaps.into_values() {
         findings.violated(
@@ -94,7 +98,7 @@ fn load_interval(record: &Record) -> Option<(Ns, Ns)> {
     Some((asked.clone().min()?, asked.max()?))
 }
 
-/// Returns the times at which a client's write was seen to be committed, in order. Ignores the first commit of each
+/// Returns the times at which a client's write was seen to be committed. Ignores the first commit of each
 /// term, which may only be the new leader's own entry: endless elections are no progress.
 fn commits(record: &Record) -> Vec<Ns> {
     let mut terms: BTreeSet<u64> = BTreeSet::new();
@@ -112,7 +116,6 @@ fn commits(record: &Record) -> Vec<Ns> {
             | Observation::Process { .. } => {}
         }
     }
-    commits.sort_unstable();
     commits
 }
 
