@@ -67,6 +67,18 @@ struct Failures {
     count: u32,
 }
 
+impl Failures {
+    fn is_lasting(&self) -> bool {
+        self.count >= FAILING_WRITES && self.last - self.first >= FAILING_TIME
+    }
+
+    /// Returns whether these failures still count. A server that has stayed in service recovers sooner, because a
+    /// server that is really stalled does not withdraw until another one works.
+    fn is_current(&self, now: Instant, is_withdrawn: bool) -> bool {
+        now - self.last < if self.is_lasting() && !is_withdrawn { FAILING_TIME } else { FAILURE_TTL }
+    }
+}
+
 impl Progress {
     /// Returns the reason why clients should use another server, if they should.
     pub(crate) fn withdrawn(&self) -> Option<String> {
@@ -123,13 +135,13 @@ impl Core {
     /// Returns a resource whose writes keep failing, if there is one. Tries a write that changes nothing, so that the
     /// server does not return to service while they would still fail.
     pub async fn failing_writes(&self) -> Option<String> {
+        let is_withdrawn = self.progress.withdrawn().is_some();
         let (resource, unused_key) = {
             let mut failures = lock(&self.progress.failures);
-            failures.retain(|_, it| it.last.elapsed() < FAILURE_TTL);
-            let is_lasting = |it: &Failures| it.count >= FAILING_WRITES && it.last - it.first >= FAILING_TIME;
+            failures.retain(|_, it| it.is_current(Instant::now(), is_withdrawn));
             failures
                 .iter()
-                .find(|(_, it)| is_lasting(it))
+                .find(|(_, it)| it.is_lasting())
                 .map(|(resource, it)| (resource.clone(), it.unused_key.clone()))?
         };
         let mut probe = PendingTxn::new();
