@@ -45,12 +45,10 @@ pub(crate) async fn watch(tracker: Tracker, given: Vec<String>, tls: ClientTls) 
         let (store, known) = (&tracker.store, tracker.known());
         let asked = addresses(store, &known, &[given.clone(), tracker.introduced()].concat());
         let answers = census::each(asked, |address| census::probe(address, tls.clone())).await;
-        // `status` already reports a foreign server at a member's address.
-        let is_stranger = |address: &&String| {
-            matches!(answers.get(*address), Some(Probed::Closed { is_ready: true, .. }))
-                && !known.api_servers().contains(address)
-        };
-        let strangers: BTreeSet<String> = given.iter().filter(is_stranger).map(|it| stranger_problem(it)).collect();
+        // `status` already reports a server at a member's address that cannot be asked.
+        let outsiders = answers.iter().filter(|(address, _)| !known.api_servers().contains(address));
+        let strangers: Vec<String> =
+            outsiders.filter_map(|(address, it)| stranger_problem(address, it, given.contains(address))).collect();
         let own = LocalServer::of(store, known.own.api.clone());
         let (mut rivals, mut peers, mut twins) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         for (address, answer) in answers {
@@ -132,18 +130,37 @@ fn problem(cluster_id: &str, addresses: &[String]) -> String {
     )
 }
 
-fn stranger_problem(address: &str) -> String {
-    format!(
-        "its flags name {address}, where a cluster with other credentials runs. If that machine was given up, correct \
-         the flags; otherwise {}",
-        Remedy::KeepOneCluster
-    )
+/// Returns the problem of a server that is no member and cannot be asked. Other credentials are one only if the flags
+/// name the server, because its address may have been reused.
+fn stranger_problem(address: &str, probed: &Probed, is_given: bool) -> Option<String> {
+    match probed {
+        Probed::Closed { is_ready: true, .. } if is_given => Some(format!(
+            "its flags name {address}, where a cluster with other credentials runs. If that machine was given up, \
+             correct the flags; otherwise {}",
+            Remedy::KeepOneCluster
+        )),
+        Probed::WrongClock(_) => Some(format!(
+            "another cluster with the same credentials may run at {address}, but the server there cannot be asked, \
+             because its clock and this machine's disagree; {}",
+            Remedy::CorrectClock
+        )),
+        Probed::Answered(_) | Probed::Closed { .. } | Probed::Silent(_) => None,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::server::membership::{MemberInfo, MemberList, MemberRole, Named};
+
+    #[test]
+    fn a_wrong_clock_does_not_hide_a_former_server() {
+        let remedies = |probed, is_given| stranger_problem("there", &probed, is_given).map(|it| Remedy::find(&it));
+        let foreign = || Probed::Closed { why: String::new(), is_ready: true };
+        assert_eq!(remedies(Probed::WrongClock(String::new()), false), Some(vec![Remedy::CorrectClock]));
+        assert_eq!(remedies(foreign(), true), Some(vec![Remedy::KeepOneCluster]));
+        assert_eq!(remedies(foreign(), false), None);
+    }
 
     #[test]
     fn a_copy_differs_from_a_peer_that_has_not_learned_of_a_move() {
