@@ -71,6 +71,8 @@ pub(super) struct Informer {
     is_ahead: bool,
     /// True if the next watch has to ask for the server's digest.
     needs_digest: bool,
+    /// The backlog of a watch that a caller has interrupted. Callers do so most often while the cache is behind.
+    interrupted: Option<Backlog>,
 }
 
 /// The revision that a watch has to reach: the newest of any cache at the time `since`.
@@ -123,6 +125,7 @@ impl Informer {
             last_received: Instant::now(),
             is_ahead: false,
             needs_digest: false,
+            interrupted: None,
         }
     }
 
@@ -149,6 +152,7 @@ impl Informer {
     }
 
     async fn follow(&mut self) {
+        self.interrupted = None;
         loop {
             match self.list_once().await {
                 Ok(()) => {
@@ -244,6 +248,7 @@ impl Informer {
     }
 
     async fn watch_once(&mut self) -> Ended {
+        let interrupted = self.interrupted.take();
         let options = WatchOptions {
             field_selector: self.field_selector.clone(),
             resource_version: self.shared.known().resume(&self.codec.resource).to_string(),
@@ -282,7 +287,7 @@ impl Informer {
             }
             sometimes!("informer continues on a restarted server");
         }
-        let mut backlog = Backlog { since: Instant::now(), revision: 0, unfinished: None };
+        let mut backlog = interrupted.unwrap_or(Backlog { since: Instant::now(), revision: 0, unfinished: None });
         // Callers may interrupt a slow watch only once it has had its chance, or no watch would ever deliver.
         let began = Instant::now();
         let mut has_delivered = false;
@@ -295,9 +300,13 @@ impl Informer {
                     if began.elapsed() < lag_timeout() {
                         continue;
                     }
+                    self.interrupted = Some(backlog);
                     return self.fail_over(&stream);
                 }
-                () = self.requests.ask.notified(), if has_delivered => return Ended::Asked,
+                () = self.requests.ask.notified(), if has_delivered => {
+                    self.interrupted = Some(backlog);
+                    return Ended::Asked;
+                }
                 () = async { rt::time::sleep(DRAINED_AFTER).await }, if backlog.unfinished.is_some() => {
                     backlog.unfinished = None;
                     continue;
