@@ -242,6 +242,7 @@ mod tests {
     #[test]
     fn a_restored_cluster_must_commit_once_its_clients_leave_the_old_one() {
         let mut history = restored();
+        history.record.healed_ns = seconds(100);
         let configurations = vec![VoterSet { staying: [1].into(), ..VoterSet::default() }];
         history.record.membership.quorums.push(Quorum { at_ns: history.now(), configurations });
         read_restored(&mut history, "b", vec![]);

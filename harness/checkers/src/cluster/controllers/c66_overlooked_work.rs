@@ -81,7 +81,7 @@ mod tests {
             overlooked.component = "daemonset-controller".into();
             overlooked.target = Some(("/registry/core/pods/default/p".into(), i64::MAX));
             let pod = format!(r#"{{"metadata":{{"name":"p"}},"status":{{"phase":"{phase}"}}}}"#);
-            history.at(0).put("core/pods/default/p", &pod);
+            history.put("core/pods/default/p", &pod);
             history
         };
         daemon("Failed", Some(50)).passes(check, Guarantee::C66, 1);
