@@ -188,7 +188,7 @@ fn follow(advice: &Advice, situation: &Situation, site: &Site) -> Option<Vec<(Ho
         }
         Remedy::RunNewestVersion => Some(flatten(&[runbook::upgrade(site, &[(*host)?])])),
         Remedy::FinishUpgrade => {
-            let is_old = |host: &Host| site.units[host].given.value("store-format").is_some();
+            let is_old = |host: &Host| site.units[host].given.is_old();
             Some(flatten(&[runbook::upgrade(site, &site.servers().into_iter().filter(is_old).collect::<Vec<_>>())]))
         }
         Remedy::GiveJoin => {

@@ -227,7 +227,7 @@ impl Shell {
         let supervisor = self.world.spawn("service", supervise).abort_on_drop();
         self.machine(host, |it| (it.supervisor, it.log) = (Some(supervisor), Vec::new()));
         let mut site = lock(&self.site);
-        if host.is_server() && unit.usual.value("store-format").is_none() {
+        if host.is_server() && !unit.usual.is_old() {
             site.settings.retain(|(flag, _)| *flag != "store-format");
         }
         if host != Host::Other {

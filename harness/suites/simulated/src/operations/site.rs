@@ -96,6 +96,11 @@ impl Arguments {
         self.flags.iter().find(|(name, _)| *name == flag).map(|(_, value)| value.as_str())
     }
 
+    /// Returns whether these are the arguments of a server that stands for an earlier release.
+    pub(super) fn is_old(&self) -> bool {
+        self.value("store-format").is_some()
+    }
+
     pub(super) fn words(&self) -> Vec<String> {
         let flags = self.flags.iter().flat_map(|(name, value)| [format!("--{name}"), value.clone()]);
         self.command.split(' ').map(str::to_owned).chain(flags).filter(|word| !word.is_empty()).collect()

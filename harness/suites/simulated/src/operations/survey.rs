@@ -116,7 +116,7 @@ impl Surveyor {
             let given = site.units.get(host).map(|unit| &unit.given);
             let flags = given.map(|given| given.words().join(" ")).unwrap_or_default();
             server.known = known.iter().copied().chain(Host::named_in(&flags)).map(|it| it.to_string()).collect();
-            server.is_old = given.is_some_and(|given| given.value("store-format").is_some());
+            server.is_old = given.is_some_and(Arguments::is_old);
             for flag in COMMON_FLAGS {
                 server
                     .settings
