@@ -9,9 +9,7 @@ use raft::Index;
 const APPLY_TICKS: usize = 5;
 /// Number of ticks with an overdue entry, less those with a punctual one, at which the first handover begins.
 const LATE_TICKS: u32 = 20;
-/// Number of ticks skipped at once that count as starvation.
-const MIN_SKIPPED: u32 = 2;
-/// Maximum number of them that count, so that one pause of the process causes no handover.
+/// Maximum number of ticks skipped at once that count as late, so that one pause of the process causes no handover.
 const MAX_SKIPPED: u32 = 5;
 /// Each handover multiplies [`LATE_TICKS`] by four, up to about nine minutes.
 const MAX_HANDOVERS: u32 = 4;
@@ -47,7 +45,7 @@ impl Handover {
         let [checked, due, ..] = self.appended;
         self.appended.rotate_left(1);
         self.appended[APPLY_TICKS] = last_index;
-        if skipped >= MIN_SKIPPED {
+        if skipped > 0 {
             self.late += skipped.min(MAX_SKIPPED);
             self.punctual = 0;
         } else if applied < due {
@@ -91,7 +89,8 @@ mod tests {
             (1..1_000).find(|tick| handover.tick(Some(*tick), *tick, skipped(*tick)))
         };
         assert_eq!(handover_at(|_| 4), Some(5));
-        assert_eq!(handover_at(|_| 1), None);
+        assert_eq!(handover_at(|_| 1), Some(20));
+        assert_eq!(handover_at(|tick| u32::from(tick % 2 == 0)), None);
         assert_eq!(handover_at(|tick| if tick % 10 == 0 { 600 } else { 0 }), None);
     }
 }

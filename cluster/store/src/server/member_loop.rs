@@ -191,7 +191,7 @@ impl MemberLoop {
                 () = &mut alarm => {
                     let now = Instant::now();
                     self.tick(now);
-                    self.hand_over_if_slow(now - alarm.deadline().min(now));
+                    self.hand_over_if_slow(now - alarm.deadline());
                     // Ticks missed while the process was suspended are skipped: it could not receive messages from the
                     // leader meanwhile.
                     alarm = sleep_until((alarm.deadline() + TICK).max(now));
