@@ -46,7 +46,8 @@ pub(crate) async fn watch(tracker: Tracker, given: Vec<String>, tls: ClientTls) 
         let asked = addresses(store, &known, &[given.clone(), tracker.introduced()].concat());
         let answers = census::each(asked, |address| census::probe(address, tls.clone())).await;
         // `status` already reports a server at a member's address that cannot be asked.
-        let outsiders = answers.iter().filter(|(address, _)| !known.api_servers().contains(address));
+        let fellows = known.api_servers();
+        let outsiders = answers.iter().filter(|(address, _)| !fellows.contains(address));
         let strangers: Vec<String> =
             outsiders.filter_map(|(address, it)| stranger_problem(address, it, given.contains(address))).collect();
         let own = LocalServer::of(store, known.own.api.clone());
