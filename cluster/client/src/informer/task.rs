@@ -49,6 +49,8 @@ const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(5);
 
 /// Age of an event from which its cache counts as making no progress, until it has caught up.
 const MAX_EVENT_AGE: Duration = Duration::from_secs(3);
+/// Age of an event from which a list may replace the backlog. The first leader has resigned by then.
+const MAX_REPLAYED_AGE: Duration = Duration::from_secs(15);
 /// Time without an event after which a backlog counts as drained.
 const DRAINED_AFTER: Duration = Duration::from_secs(1);
 
@@ -71,8 +73,6 @@ pub(super) struct Informer {
     is_ahead: bool,
     /// True if the next watch has to ask for the server's digest.
     needs_digest: bool,
-    /// The backlog of a watch that a caller has interrupted. Callers do so most often while the cache is behind.
-    interrupted: Option<Backlog>,
 }
 
 /// The revision that a watch has to reach: the newest of any cache at the time `since`.
@@ -89,7 +89,7 @@ enum Ended {
     Again,
     /// Watch again from the last version, after a backoff.
     Failed,
-    /// The last version has expired, or may belong to a different history: list again.
+    /// The last version has expired, is far behind, or may belong to a different history: list again.
     Expired,
     /// Watch again at once. The digest is needed, or the current revision, and a watch begins with a bookmark.
     Asked,
@@ -125,7 +125,6 @@ impl Informer {
             last_received: Instant::now(),
             is_ahead: false,
             needs_digest: false,
-            interrupted: None,
         }
     }
 
@@ -152,7 +151,6 @@ impl Informer {
     }
 
     async fn follow(&mut self) {
-        self.interrupted = None;
         loop {
             match self.list_once().await {
                 Ok(()) => {
@@ -229,9 +227,10 @@ impl Informer {
 
     /// Watches until the last version has expired.
     async fn watch(&mut self) {
+        let mut interrupted = None;
         loop {
             let began = Instant::now();
-            let ended = self.watch_once().await;
+            let ended = self.watch_once(&mut interrupted).await;
             if began.elapsed() >= BACKOFF_RESET_AFTER {
                 self.backoff.reset();
             }
@@ -247,8 +246,9 @@ impl Informer {
         }
     }
 
-    async fn watch_once(&mut self) -> Ended {
-        let interrupted = self.interrupted.take();
+    /// `interrupted` keeps the backlog if a caller ends the watch. Callers do so most often while the cache is behind.
+    async fn watch_once(&mut self, interrupted: &mut Option<Backlog>) -> Ended {
+        let backlog = interrupted.take();
         let options = WatchOptions {
             field_selector: self.field_selector.clone(),
             resource_version: self.shared.known().resume(&self.codec.resource).to_string(),
@@ -287,7 +287,7 @@ impl Informer {
             }
             sometimes!("informer continues on a restarted server");
         }
-        let mut backlog = interrupted.unwrap_or(Backlog { since: Instant::now(), revision: 0, unfinished: None });
+        let mut backlog = backlog.unwrap_or(Backlog { since: Instant::now(), revision: 0, unfinished: None });
         // Callers may interrupt a slow watch only once it has had its chance, or no watch would ever deliver.
         let began = Instant::now();
         let mut has_delivered = false;
@@ -300,11 +300,11 @@ impl Informer {
                     if began.elapsed() < lag_timeout() {
                         continue;
                     }
-                    self.interrupted = Some(backlog);
+                    *interrupted = Some(backlog);
                     return self.fail_over(&stream);
                 }
                 () = self.requests.ask.notified(), if has_delivered => {
-                    self.interrupted = Some(backlog);
+                    *interrupted = Some(backlog);
                     return Ended::Asked;
                 }
                 () = async { rt::time::sleep(DRAINED_AFTER).await }, if backlog.unfinished.is_some() => {
@@ -325,6 +325,10 @@ impl Informer {
             }
             has_delivered = true;
             self.measure(&mut backlog);
+            if self.is_list_faster(&backlog) {
+                sometimes!("a cache skips its backlog");
+                return Ended::Expired;
+            }
         }
     }
 
@@ -369,6 +373,16 @@ impl Informer {
             sometimes!("a cache falls behind the others");
             backlog.unfinished = Some(self.client.progress(&format!("the cache of {}", self.codec.resource.plural)));
         }
+    }
+
+    /// Returns whether the backlog is old, and may have more events than a list has objects.
+    fn is_list_faster(&self, backlog: &Backlog) -> bool {
+        if backlog.unfinished.is_none() || backlog.since.elapsed() < MAX_REPLAYED_AGE {
+            return false;
+        }
+        let known = self.shared.known();
+        let revisions = known.newest_revision() - known.revision(&self.codec.resource);
+        usize::try_from(revisions).is_ok_and(|revisions| revisions > known.count(&self.codec.resource))
     }
 
     /// Switches to another API server, because the watch of this one lags.
