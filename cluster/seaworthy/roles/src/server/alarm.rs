@@ -169,7 +169,7 @@ impl Alarm {
             peer.service.record_for(name, lasting_flaw(peer.flaws.make_contiguous()));
         }
         self.core.set_far(are_all_slow(&probes));
-        self.is_far.set(!self.store.leads() && is_far_from_most(&probes));
+        self.is_far.set(is_far_from_most(&probes));
     }
 }
 
