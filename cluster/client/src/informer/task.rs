@@ -49,8 +49,8 @@ const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(5);
 
 /// Age of an event from which its cache counts as making no progress, until it has caught up.
 const MAX_EVENT_AGE: Duration = Duration::from_secs(3);
-/// Age of an event from which a list may replace the backlog. The first leader has resigned by then.
-const MAX_REPLAYED_AGE: Duration = Duration::from_secs(15);
+/// Age of an event from which a list may replace the backlog. A new pod waits for its cache several times.
+const MAX_REPLAYED_AGE: Duration = Duration::from_secs(6);
 /// Time without an event after which a backlog counts as drained.
 const DRAINED_AFTER: Duration = Duration::from_secs(1);
 
@@ -78,9 +78,16 @@ pub(super) struct Informer {
 /// The revision that a watch has to reach: the newest of any cache at the time `since`.
 struct Backlog {
     since: Instant,
+    /// 0 until the first measurement.
     revision: i64,
     /// Set while the watch is late.
     unfinished: Option<Progress>,
+}
+
+impl Backlog {
+    fn unmeasured(unfinished: Option<Progress>) -> Self {
+        Self { since: Instant::now(), revision: 0, unfinished }
+    }
 }
 
 /// Reason for the end of a watch, which determines how to continue.
@@ -151,12 +158,13 @@ impl Informer {
     }
 
     async fn follow(&mut self) {
+        let mut carried = None;
         loop {
             match self.list_once().await {
                 Ok(()) => {
                     (self.last_received, self.is_ahead) = (Instant::now(), false);
                     self.backoff.reset();
-                    self.watch().await;
+                    self.watch(&mut carried).await;
                 }
                 Err(error) => {
                     self.shared.attempts.failed(&self.codec.resource.plural, &error);
@@ -226,11 +234,10 @@ impl Informer {
     }
 
     /// Watches until the last version has expired.
-    async fn watch(&mut self) {
-        let mut interrupted = None;
+    async fn watch(&mut self, carried: &mut Option<Backlog>) {
         loop {
             let began = Instant::now();
-            let ended = self.watch_once(&mut interrupted).await;
+            let ended = self.watch_once(carried).await;
             if began.elapsed() >= BACKOFF_RESET_AFTER {
                 self.backoff.reset();
             }
@@ -246,9 +253,9 @@ impl Informer {
         }
     }
 
-    /// `interrupted` keeps the backlog if a caller ends the watch. Callers do so most often while the cache is behind.
-    async fn watch_once(&mut self, interrupted: &mut Option<Backlog>) -> Ended {
-        let backlog = interrupted.take();
+    /// `carried` passes the backlog to the next watch if this one ends early, as a watch that is behind often does.
+    async fn watch_once(&mut self, carried: &mut Option<Backlog>) -> Ended {
+        let backlog = carried.take();
         let options = WatchOptions {
             field_selector: self.field_selector.clone(),
             resource_version: self.shared.known().resume(&self.codec.resource).to_string(),
@@ -287,7 +294,7 @@ impl Informer {
             }
             sometimes!("informer continues on a restarted server");
         }
-        let mut backlog = backlog.unwrap_or(Backlog { since: Instant::now(), revision: 0, unfinished: None });
+        let mut backlog = backlog.unwrap_or_else(|| Backlog::unmeasured(None));
         // Callers may interrupt a slow watch only once it has had its chance, or no watch would ever deliver.
         let began = Instant::now();
         let mut has_delivered = false;
@@ -300,11 +307,11 @@ impl Informer {
                     if began.elapsed() < lag_timeout() {
                         continue;
                     }
-                    *interrupted = Some(backlog);
+                    *carried = Some(backlog);
                     return self.fail_over(&stream);
                 }
                 () = self.requests.ask.notified(), if has_delivered => {
-                    *interrupted = Some(backlog);
+                    *carried = Some(backlog);
                     return Ended::Asked;
                 }
                 () = async { rt::time::sleep(DRAINED_AFTER).await }, if backlog.unfinished.is_some() => {
@@ -327,6 +334,7 @@ impl Informer {
             self.measure(&mut backlog);
             if self.is_list_faster(&backlog) {
                 sometimes!("a cache skips its backlog");
+                *carried = Some(Backlog::unmeasured(backlog.unfinished));
                 return Ended::Expired;
             }
         }
@@ -368,7 +376,9 @@ impl Informer {
         }
         let known = self.shared.known();
         if known.revision(&self.codec.resource) >= backlog.revision {
-            *backlog = Backlog { since: Instant::now(), revision: known.newest_revision(), unfinished: None };
+            // A cache that has skipped its backlog has yet to show that it keeps pace.
+            let unfinished = backlog.unfinished.take().filter(|_| backlog.revision == 0);
+            *backlog = Backlog { since: Instant::now(), revision: known.newest_revision(), unfinished };
         } else if backlog.unfinished.is_none() {
             sometimes!("a cache falls behind the others");
             backlog.unfinished = Some(self.client.progress(&format!("the cache of {}", self.codec.resource.plural)));
