@@ -162,6 +162,8 @@ pub struct Elector {
     attempts: telemetry::Attempts,
     /// Records the end of each term, and each term that lasts.
     terms: telemetry::Attempts,
+    /// Fails while leaders keep resigning. It outlasts a term, because the next leader takes a while to notice a stall.
+    leaders: telemetry::Attempts,
 }
 
 /// A lease that this process holds.
@@ -192,7 +194,9 @@ impl Elector {
         let unlimited = client;
         let client =
             unlimited.with_own_connections().with_limits(REQUEST_TIMEOUT.min(config.timing.renew_deadline), ATTEMPTS);
+        let leaders = client.failures().attempts(format!("find a server that runs {} in time", config.name));
         Self {
+            leaders: leaders.with_patience(Duration::ZERO),
             attempts: client.failures().attempts(format!("take or renew the Lease {}", config.name)),
             terms: client.failures().attempts(format!("keep the Lease {}", config.name)).with_expiry(3 * STABLE_TERM),
             client,
@@ -261,18 +265,13 @@ impl Elector {
     async fn acquire_inner(&mut self) -> HeldLease {
         let takeover = self.config.takeover.clone();
         let unchanging = Live::default();
-        // A leader's own report ends with its term, and the next one takes a while to notice the same stall.
-        let leaders = self.client.failures().attempts(format!("find a server that runs {} in time", self.config.name));
-        let leaders = leaders.with_patience(Duration::ZERO);
         loop {
             let changed = takeover.as_ref().unwrap_or(&unchanging).changed();
             self.refresh();
             let attempt = self.try_acquire().await;
             let has_failed = attempt.is_err();
             self.attempts.record(&attempt);
-            let stalled_terms = self.observed.lease.as_ref().map_or(0, resignation::stalled_terms);
-            leaders
-                .record_for("", (stalled_terms > 1).then_some("its leaders keep resigning; check their load and logs"));
+            self.report_resignations(self.observed.lease.as_ref());
             match attempt {
                 Ok(Some(held)) => {
                     (self.config.sole, self.host) = (false, None);
@@ -300,6 +299,11 @@ impl Elector {
                 _ = timeout(left, self.pause()) => {}
             }
         }
+    }
+
+    fn report_resignations(&self, lease: Option<&Lease>) {
+        let is_repeated = lease.map_or(0, resignation::stalled_terms) > 1;
+        self.leaders.record_for("", is_repeated.then_some("its leaders keep resigning; check their load and logs"));
     }
 
     /// Applies the current state of the [`Takeover`].
@@ -391,7 +395,9 @@ impl Elector {
             {
                 checked = Instant::now();
                 let stall = watchdog.check().or_else(|| self.slow_network());
-                if checks.must_resign(stall.as_ref().map_or(0, |it| it.missed), &mut held.lease) {
+                let must_resign = checks.must_resign(stall.as_ref().map_or(0, |it| it.missed), &mut held.lease);
+                self.report_resignations(Some(&held.lease));
+                if must_resign {
                     sometimes!("a stalled leader resigns");
                     let stalled = stall.map(|it| it.name);
                     tracing::warn!(
