@@ -52,6 +52,9 @@ pub(crate) fn try_all(
                 results.add(*variant, Row::broken(patch, hash, setting.effort, why.clone()))?;
             }
         }
+        for name in program.broken.keys().filter(|name| patches.iter().all(|patch| patch.name != **name)) {
+            results.log(&format!("{name} does not compile, so every run builds twice; repair its patch"));
+        }
         pending.retain(|(patch, ..)| !program.broken.contains_key(&patch.name));
         let shared = pending.iter().filter(|it| results.needs_search(it, setting)).map(|(patch, ..)| *patch);
         let (controls, bugs): (Vec<&Patch>, Vec<&Patch>) = shared.partition(|patch| patch.is_control());
