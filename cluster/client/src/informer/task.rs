@@ -73,20 +73,22 @@ pub(super) struct Informer {
     is_ahead: bool,
     /// True if the next watch has to ask for the server's digest.
     needs_digest: bool,
+    /// The backlog that the next watch takes over, because a watch that is behind often ends early.
+    backlog: Option<Backlog>,
 }
 
 /// The revision that a watch has to reach: the newest of any cache at the time `since`.
 struct Backlog {
     since: Instant,
-    /// 0 until the first measurement.
-    revision: i64,
+    /// `None` until the first measurement.
+    revision: Option<i64>,
     /// Set while the watch is late.
     unfinished: Option<Progress>,
 }
 
 impl Backlog {
     fn unmeasured(unfinished: Option<Progress>) -> Self {
-        Self { since: Instant::now(), revision: 0, unfinished }
+        Self { since: Instant::now(), revision: None, unfinished }
     }
 }
 
@@ -132,6 +134,7 @@ impl Informer {
             last_received: Instant::now(),
             is_ahead: false,
             needs_digest: false,
+            backlog: None,
         }
     }
 
@@ -158,13 +161,13 @@ impl Informer {
     }
 
     async fn follow(&mut self) {
-        let mut carried = None;
+        self.backlog = None;
         loop {
             match self.list_once().await {
                 Ok(()) => {
                     (self.last_received, self.is_ahead) = (Instant::now(), false);
                     self.backoff.reset();
-                    self.watch(&mut carried).await;
+                    self.watch().await;
                 }
                 Err(error) => {
                     self.shared.attempts.failed(&self.codec.resource.plural, &error);
@@ -234,10 +237,10 @@ impl Informer {
     }
 
     /// Watches until the last version has expired.
-    async fn watch(&mut self, carried: &mut Option<Backlog>) {
+    async fn watch(&mut self) {
         loop {
             let began = Instant::now();
-            let ended = self.watch_once(carried).await;
+            let ended = self.watch_once().await;
             if began.elapsed() >= BACKOFF_RESET_AFTER {
                 self.backoff.reset();
             }
@@ -253,9 +256,8 @@ impl Informer {
         }
     }
 
-    /// `carried` passes the backlog to the next watch if this one ends early, as a watch that is behind often does.
-    async fn watch_once(&mut self, carried: &mut Option<Backlog>) -> Ended {
-        let backlog = carried.take();
+    async fn watch_once(&mut self) -> Ended {
+        let backlog = self.backlog.take();
         let options = WatchOptions {
             field_selector: self.field_selector.clone(),
             resource_version: self.shared.known().resume(&self.codec.resource).to_string(),
@@ -307,11 +309,11 @@ impl Informer {
                     if began.elapsed() < lag_timeout() {
                         continue;
                     }
-                    *carried = Some(backlog);
+                    self.backlog = Some(backlog);
                     return self.fail_over(&stream);
                 }
                 () = self.requests.ask.notified(), if has_delivered => {
-                    *carried = Some(backlog);
+                    self.backlog = Some(backlog);
                     return Ended::Asked;
                 }
                 () = async { rt::time::sleep(DRAINED_AFTER).await }, if backlog.unfinished.is_some() => {
@@ -334,7 +336,7 @@ impl Informer {
             self.measure(&mut backlog);
             if self.is_list_faster(&backlog) {
                 sometimes!("a cache skips its backlog");
-                *carried = Some(Backlog::unmeasured(backlog.unfinished));
+                self.backlog = Some(Backlog::unmeasured(backlog.unfinished));
                 return Ended::Expired;
             }
         }
@@ -375,10 +377,10 @@ impl Informer {
             return;
         }
         let known = self.shared.known();
-        if known.revision(&self.codec.resource) >= backlog.revision {
+        if backlog.revision.is_none_or(|revision| known.revision(&self.codec.resource) >= revision) {
             // A cache that has skipped its backlog has yet to show that it keeps pace.
-            let unfinished = backlog.unfinished.take().filter(|_| backlog.revision == 0);
-            *backlog = Backlog { since: Instant::now(), revision: known.newest_revision(), unfinished };
+            let unfinished = backlog.unfinished.take().filter(|_| backlog.revision.is_none());
+            *backlog = Backlog { since: Instant::now(), revision: Some(known.newest_revision()), unfinished };
         } else if backlog.unfinished.is_none() {
             sometimes!("a cache falls behind the others");
             backlog.unfinished = Some(self.client.progress(&format!("the cache of {}", self.codec.resource.plural)));

@@ -42,11 +42,12 @@ enum Relation {
 pub(crate) async fn watch(tracker: Tracker, given: Vec<String>, tls: ClientTls) {
     let mut suspects = BTreeSet::new();
     loop {
-        let (store, known) = (&tracker.store, tracker.known());
-        let asked = addresses(store, &known, &[given.clone(), tracker.introduced()].concat());
+        let store = &tracker.store;
+        let known = tracker.known();
+        let fellows = known.api_servers();
+        let asked = addresses(store, &known, &fellows, &[given.clone(), tracker.introduced()].concat());
         let answers = census::each(asked, |address| census::probe(address, tls.clone())).await;
         // `status` already reports a server at a member's address that cannot be asked.
-        let fellows = known.api_servers();
         let outsiders = answers.iter().filter(|(address, _)| !fellows.contains(address));
         let strangers: Vec<String> =
             outsiders.filter_map(|(address, it)| stranger_problem(address, it, given.contains(address))).collect();
@@ -86,11 +87,10 @@ async fn introduce(client: Client, own_api: String) {
 }
 
 /// Returns the addresses to probe. Omits peers while all of them are running.
-fn addresses(store: &StoreHandle, known: &KnownCluster, given: &[String]) -> BTreeSet<String> {
+fn addresses(store: &StoreHandle, known: &KnownCluster, fellows: &[String], given: &[String]) -> BTreeSet<String> {
     let running = store.running();
     let is_whole = store.has_leader() && store.roster().members.keys().all(|id| running.contains(id));
-    let fellows = known.api_servers();
-    let all = given.iter().chain(&known.relatives).chain(&fellows);
+    let all = given.iter().chain(&known.relatives).chain(fellows);
     all.filter(|api| **api != known.own.api && !(is_whole && fellows.contains(api))).cloned().collect()
 }
 
