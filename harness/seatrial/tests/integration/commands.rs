@@ -331,6 +331,7 @@ fn a_failure_of_another_commit_is_shrunk_and_runs_as_a_scenario() {
     let record = Record { build: "another".into(), commit: Some("12580ff".into()), ..record };
     record::write(&folder.0.join("old.json"), &record).unwrap();
     assert!(run("replay old.json").err.contains("written by build another of commit 12580ff"));
+    assert_eq!(run("real --judge old.json").code, Some(10));
     assert_eq!(run("shrink old.json --tries 1 --orders 1").code, Some(0));
 
     let again = run("run --scenario old.toml --seeds 2 --out again");

@@ -26,6 +26,8 @@ fn a_dry_run_lists_faults_and_creates_nothing() {
     let (plan, left_out) = ended.out.split_once("Left out: ").unwrap();
     assert!(plan.contains("Pause") && !plan.contains("Clock") && !plan.contains("Power"), "{plan}");
     assert!(left_out.starts_with("clock-steps, power-loss ("), "{left_out}");
+    let light = folder.run(&["real", "--minutes", "1", "--light", "--dry-run"]);
+    assert!(light.out.contains("light load") && !ended.out.contains("light load"), "{light:?}");
     assert!(folder.is_empty());
 }
 
@@ -36,6 +38,11 @@ fn bad_input_is_refused_before_anything_starts() {
     for (flags, message) in [
         ("--dry-run", "--minutes"),
         ("--kills 1 --dry-run", "cannot be used with"),
+        ("--kills 1 --light", "cannot be used with"),
+        ("--rate 5 --outside", "cannot be used with"),
+        ("--seconds 5 --etcd etcd", "cannot be used with"),
+        ("--kills 1 --programs bin", "cannot be used with"),
+        ("--kills 1 --runtime containerd", "runs no containers"),
         ("--clean", "--hosts"),
         ("--minutes 1 --hosts missing.toml", "missing.toml"),
         ("--minutes 1 --faults bit-rot", "possible values"),
@@ -68,8 +75,9 @@ fn a_testbed_that_is_killed_during_faults_leaves_nothing_running() {
 fn start(folder: &Folder, program: &Path) -> Child {
     let mut command = Command::new(SEATRIAL);
     command.args(EARLY_FAULTS).arg("--program").arg(program).current_dir(&folder.0);
-    let (mut testbed, mut line) = (command.stderr(Stdio::piped()).spawn().unwrap(), String::new());
-    BufReader::new(testbed.stderr.as_mut().unwrap()).read_line(&mut line).unwrap();
+    let mut testbed = command.stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(testbed.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
+    let line = lines.find(|it| !it.starts_with("waiting")).unwrap();
     assert!(line.contains("are ready"), "{line}");
     testbed
 }

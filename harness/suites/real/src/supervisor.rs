@@ -37,6 +37,9 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Timeout for each startup step. Long enough for a machine that is emulated or is compiling at the same time.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// Time after which a startup step says that it still waits. Most take a few seconds.
+const SLOW_START: Duration = Duration::from_secs(30);
+
 /// Interval between checks while the cluster starts or stops.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -130,7 +133,12 @@ impl Supervisor {
     /// Fails if that takes too long, or a daemon fails meanwhile.
     pub(crate) async fn until<T>(&mut self, what: &str, find: impl AsyncFn() -> Option<T>) -> Result<T, Error> {
         let begun = Instant::now();
+        let mut is_announced = false;
         while begun.elapsed() < READY_TIMEOUT {
+            if begun.elapsed() >= SLOW_START && !std::mem::replace(&mut is_announced, true) {
+                let logs = self.directory.display();
+                eprintln!("waiting up to {} s for {what}; the logs are in {logs}", READY_TIMEOUT.as_secs());
+            }
             self.update()?;
             if let Some(Panic { host, message, .. }) = self.observed.panics.first() {
                 let log = self.directory.join(format!("{host}.log"));

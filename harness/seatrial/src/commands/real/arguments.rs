@@ -30,9 +30,10 @@ With --minutes, a cluster runs under faults and then for two minutes without. Fa
 are listed as left out: partitions, loss, delay and full disks need root, and clock steps and reboots need --hosts. \
 Each host ends its faults and processes by itself, even if this program is killed. See docs/testbed/real-trials.md.")]
 #[command(group = clap::ArgGroup::new("uses_hosts").args(["minutes", "clean"]))]
+// Clap ignores `requires = "minutes"` beside a flag that conflicts with `--minutes`, so each such flag is listed here.
 #[command(group = clap::ArgGroup::new("store").args(["kills", "rate", "seconds"]).multiple(true)
     .conflicts_with_all(["system", "hosts", "faults", "matrix_case", "refusal", "mutants"])
-    .conflicts_with_all(["dry_run", "clean", "keep"]))]
+    .conflicts_with_all(["programs", "etcd", "outside", "light", "dry_run", "clean", "keep"]))]
 pub struct Real {
     /// Test a whole orchestrator instead of a store, and inject faults for this many minutes
     #[arg(long, value_name = "M", conflicts_with_all = ["kills", "rate", "seconds"])]
@@ -73,7 +74,8 @@ pub struct Real {
     #[arg(long, value_enum, requires = "minutes")]
     #[arg(conflicts_with_all = ["faults", "matrix_case", "hosts", "system", "etcd"])]
     pub refusal: Option<Refusal>,
-    /// Run only the probes and one small Deployment, for slow or emulated machines; exercises fewer guarantees
+    /// Of all users, run only one small Deployment and the clients that measure outages. This suits slow or emulated
+    /// machines, and exercises fewer guarantees
     #[serde(default)]
     #[arg(long, requires = "minutes")]
     pub light: bool,

@@ -13,6 +13,7 @@ pub use arguments::Real;
 pub use orchestra::kubernetes_programs;
 pub use results::RealTrials;
 
+use anstream::println;
 use anyhow::Context;
 use campaign::cargo;
 use campaign::{Exit, Interrupted, Outcome, Output, Results, Runner, Settings, Suite, Verdict, usage};
@@ -38,6 +39,9 @@ pub fn real(arguments: &Real) -> anyhow::Result<Exit> {
         let advice = "pass the path of a seaworthy binary, or omit --program to build one";
         return Err(usage(format!("no program at {}; {advice}", path.display())));
     }
+    if arguments.minutes.is_none() && arguments.runtime != real::Runtime::Hollow {
+        return Err(usage("a trial of the store runs no containers; omit --runtime, or use --minutes"));
+    }
     if let Some(file) = arguments.hosts.as_ref().filter(|_| arguments.clean) {
         return orchestra::clean(file);
     }
@@ -46,13 +50,20 @@ pub fn real(arguments: &Real) -> anyhow::Result<Exit> {
     }
     // Checks the hosts before the build, which takes minutes.
     if let Some(minutes) = arguments.minutes {
-        let (_, plan) = orchestra::plan(arguments, minutes, &arguments.flags.out)?;
+        let (order, plan) = orchestra::plan(arguments, minutes, &arguments.flags.out)?;
         if arguments.dry_run {
-            println!("{plan}\n{}\nThis was a dry run: nothing was changed.", orchestra::left_out(&plan));
+            println!("{plan}\n{}", orchestra::left_out(&plan));
+            if let Some(note) = orchestra::light_note(&order.config) {
+                println!("{note}");
+            }
+            println!("This was a dry run: nothing was changed.");
             return Ok(Exit::HELD);
         }
     }
     let results = RealTrials::new(arguments.command() + &arguments.paths());
+    if let Some(warning) = arguments.flags.retry.as_deref().and_then(|report| results.retry_warning(report)) {
+        eprintln!("warning: {}", reports::printable(&warning));
+    }
     let mut suite = RealSuite { arguments: Real { program: program(arguments)?, ..arguments.clone() }, results };
     let mut runner = Runner::start(&arguments.flags, BUILD, RealTrials::SUITE)?;
     // Trials on the same machines disturb each other's timing, and `--hosts` machines run only one trial at a time.

@@ -7,13 +7,14 @@
 
 use super::arguments::{self, Real};
 use super::{Job, Judged};
+use anstream::println;
 use anyhow::{Context, bail};
 use campaign::Exit;
 use hosts::{HostsFile, Inventory};
 use real::{NOT_JUDGED, Order, Plan, System};
 use record::{Config, Guarantee, Record, Verdict};
 use reports::Summary;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -43,6 +44,13 @@ pub fn plan(arguments: &Real, minutes: u32, directory: &Path) -> anyhow::Result<
 /// Lists the faults that the hosts or the system do not support.
 pub fn left_out(plan: &Plan) -> String {
     Summary { left_out: plan.left_out.clone(), ..Summary::default() }.left_out_lines().join("\n")
+}
+
+/// Returns the note that a trial has the load of `--light`, if it does.
+pub fn light_note(config: &Config) -> Option<&'static str> {
+    let note = "light load: only one small Deployment and the clients that measure outages; omit --light to \
+                exercise more guarantees";
+    config.workloads.as_ref().is_some_and(BTreeSet::is_empty).then_some(note)
 }
 
 /// Runs and checks a trial. Keeps its directory, with the record and a page, if it fails here or in the simulator.
@@ -80,10 +88,7 @@ pub fn run(job: &Job, minutes: u32) -> anyhow::Result<Judged> {
 /// # Errors
 /// Fails if the record cannot be read.
 pub fn judge(path: &Path) -> anyhow::Result<Exit> {
-    let mut record = match record::read(path, BUILD) {
-        Err(record::ReadError::OtherBuild { found, .. }) => record::read(path, &found)?,
-        read => read?,
-    };
+    let mut record = record::read_any_build(path)?;
     assess(&mut record);
     let print = |at_ns, what: &str, text: &str| {
         println!("{what} at {:.1} s: {text}", Duration::from_nanos(at_ns).as_secs_f64())
@@ -94,6 +99,9 @@ pub fn judge(path: &Path) -> anyhow::Result<Exit> {
     record.panics.iter().for_each(|it| print(it.at_ns, &it.host, &it.message));
     let summary = Summary::of(&record, 0);
     println!("{}", summary.headline());
+    if let Some(note) = light_note(&record.config) {
+        println!("{note}");
+    }
     Ok(Exit::of(&summary))
 }
 
@@ -184,6 +192,11 @@ fn given_program(path: &Path, mutants: &[String]) -> anyhow::Result<PathBuf> {
 fn with_simulator(record: &Record, summary: Summary, repeat: &str) -> anyhow::Result<Judged> {
     // Keeps the full failure line: the verdict truncates it, and a real trial cannot be repeated.
     let mut notes = Vec::from_iter(reports::failure_line(record, repeat));
+    // The failure line names a crash only if no guarantee failed.
+    if record.verdicts.iter().any(|it| !it.violations.is_empty()) {
+        notes.extend(record.panics.first().map(|it| format!("{} also failed: {}", it.host, it.message)));
+    }
+    notes.extend(light_note(&record.config).map(str::to_owned));
     let mut exit = Exit::of(&summary);
     // The simulator runs only Seaworthy.
     if record.cluster.vantage != record::Vantage::Kubernetes {

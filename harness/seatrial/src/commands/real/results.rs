@@ -49,6 +49,19 @@ impl RealTrials {
         notes.map(|(seed, note)| if self.trials.len() == 1 { note.clone() } else { format!("seed {seed}: {note}") })
     }
 
+    /// Returns a warning if the trials of an earlier `report.json` had other flags, which give a seed another meaning.
+    pub(super) fn retry_warning(&self, report: &Path) -> Option<String> {
+        let fields: serde_json::Value = serde_json::from_slice(&std::fs::read(report).ok()?).ok()?;
+        let earlier = fields["command"].as_str().filter(|it| *it != self.command)?;
+        Some(format!("{} is of `{earlier}`; to repeat its trials, give the same flags", report.display()))
+    }
+
+    /// Returns the summary's JSON object, with the command as its first field.
+    fn json(&self, summary: &Summary) -> String {
+        let command = serde_json::Value::from(self.command.as_str());
+        summary.json().replacen('{', &format!("{{\n  \"command\": {command},"), 1)
+    }
+
     fn repeat(&self, seed: u64) -> String {
         format!("{} {}", invocation::command(), self.arguments(seed))
     }
@@ -110,8 +123,23 @@ impl Results for RealTrials {
         Ok(Report {
             failing: failed.into_keys().map(Into::into).collect(),
             text: lines.join("\n"),
-            json: summary.json(),
+            json: self.json(&summary),
             ..Report::new(Self::SUITE, &runner.campaign, exit.unwrap_or(Exit::HELD), headline, &blocks, tests)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retry_with_other_flags_names_the_earlier_ones() {
+        let light = RealTrials::new("real --minutes 1 --light".to_owned());
+        let report = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&report, light.json(&Summary::default())).unwrap();
+        assert_eq!(light.retry_warning(report.path()), None);
+        let warning = RealTrials::new("real --minutes 1".to_owned()).retry_warning(report.path()).unwrap();
+        assert!(warning.contains("`real --minutes 1 --light`"), "{warning}");
     }
 }

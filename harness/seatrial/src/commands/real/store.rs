@@ -77,8 +77,8 @@ async fn trial(arguments: &Real, program: Program, directory: &Path) -> anyhow::
     cluster.wait_ready(READY_TIMEOUT)?;
     wait_for_leader(&cluster).await?;
     eprintln!(
-        "{} kills of {} members in {:.0} s, {} operations/s",
-        arguments.kills,
+        "{} of {} members in {:.0} s, {} operations/s",
+        reports::counted(arguments.kills.into(), "kill"),
         config.members,
         seconds(config.faults_ns),
         config.rate
