@@ -73,10 +73,11 @@ impl Bootstrap<'_> {
 
         let remembered = last.as_ref().filter(|_| !self.stage.is_provisional());
         let is_joining = !config.join.is_empty() && self.stage != Stage::Member;
-        // Founders that all have their keys cannot wait for each other, so the first of them never does.
+        // Founders that were all given their keys cannot wait for each other, so the first of them never does.
+        let is_follower = (config.token.is_some() && list[0] != *self.own) || Stage::has_fetched(self.dir).await?;
         let has_cluster = keys == Keys::Fetched
             || self.stage == Stage::Joining
-            || (self.stage == Stage::Founding && last.is_none() && config.token.is_some() && list[0] != *self.own);
+            || (self.stage == Stage::Founding && last.is_none() && is_follower);
         let invitation =
             if (is_joining || has_cluster) && !apis.is_empty() { self.invitation(&apis).await? } else { None };
         let ranges = match (invitation, remembered) {
@@ -213,6 +214,7 @@ impl Bootstrap<'_> {
             }
             sleep(RETRY_DELAY).await;
         };
+        self.stage.mark_fetched(self.dir).await?;
         let key_file = self.config.options.encryption_key_file.as_deref();
         Ok(keyring.write(self.dir, key_file).await?)
     }

@@ -13,6 +13,8 @@ use std::io;
 
 const FILE: &str = "provisional";
 const FOUNDING: &str = "founding\n";
+/// A founder that has fetched its keys from another server, whose ranges it must therefore take too.
+const FETCHED: &str = "fetched\n";
 const JOINING: &str = "joining\n";
 /// A directory whose join was refused must not found a cluster of its own if `--join` is left out.
 const REFUSED: &str = "refused\n";
@@ -39,6 +41,7 @@ impl Stage {
         }
         let joins = match (Keyring::is_in(dir).await?, files::read(dir, FILE).await.map_err(failed)?) {
             (true, None) => return Ok(Self::StoreLost),
+            (true, Some(mark)) if mark == FETCHED && !joins => return Ok(Self::Founding),
             (true, Some(mark)) => joins || mark != FOUNDING,
             (false, Some(mark)) if mark == REFUSED => return Ok(Self::Joining),
             (false, _) => joins,
@@ -46,6 +49,19 @@ impl Stage {
         let (stage, mark) = if joins { (Self::Joining, JOINING) } else { (Self::Founding, FOUNDING) };
         files::replace(dir, FILE, mark).await.map_err(failed)?;
         Ok(stage)
+    }
+
+    /// Records that a founder's keys come from another server. Call it before they are written.
+    pub(super) async fn mark_fetched(self, dir: &Dir) -> Result<(), ServerProcessError> {
+        if self != Self::Founding {
+            return Ok(());
+        }
+        files::replace(dir, FILE, FETCHED).await.map_err(|error| failed(dir, error))
+    }
+
+    /// Returns whether [`Self::mark_fetched`] has marked the directory.
+    pub(super) async fn has_fetched(dir: &Dir) -> Result<bool, ServerProcessError> {
+        Ok(files::read(dir, FILE).await.map_err(|error| failed(dir, error))?.is_some_and(|mark| mark == FETCHED))
     }
 
     /// Returns whether a directory has been part of a cluster, or is completely restored. Writes no file.
