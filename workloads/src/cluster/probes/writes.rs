@@ -3,6 +3,7 @@
 use super::balancer::{Balancer, Server};
 use super::{Attempts, RETRY_DELAY};
 use crate::cluster::Probing;
+use crate::recorder::Ns;
 use api::core::v1::{ConfigMap, Namespace};
 use api::{ObjectExt, ObjectMeta};
 use client::{Client, Error, WatchEvent, WatchOptions};
@@ -17,6 +18,8 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Time within which the watch must deliver an acknowledged write.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// Lag up to which a watch is slow, but works. A server does not withdraw for less.
+const MAX_LAG_NS: Ns = 3_000_000_000;
 /// Timeouts of a watch, longer than any bound, so that the client does not mend a stuck watch by itself.
 const WATCH_SECONDS: u32 = 600;
 
@@ -28,6 +31,15 @@ struct Watched {
     revision: i64,
     /// The last version that it did not deliver within the timeout.
     missed: i64,
+    /// The time at which that version was written.
+    missed_ns: Option<Ns>,
+}
+
+impl Watched {
+    /// Returns whether the version that was missed last has arrived within [`MAX_LAG_NS`].
+    fn keeps_pace(&self, now_ns: Ns) -> bool {
+        self.revision >= self.missed && self.missed_ns.is_some_and(|written_ns| now_ns <= written_ns + MAX_LAG_NS)
+    }
 }
 
 /// Runs one client.
@@ -49,7 +61,7 @@ pub(super) async fn write_and_watch(probing: &Probing, balancer: &Balancer, clie
             writes.record(from_ns, written.clone().map(|(address, _)| address.clone()));
             if let Ok((_, revision)) = written {
                 let from_ns = probing.recorder.now_ns();
-                watches.record(from_ns, delivery(&watched, revision).await);
+                watches.record(from_ns, delivery(probing, &watched, revision).await);
             }
             sleep(writes.pause(INTERVAL).min(watches.pause(INTERVAL))).await;
         }
@@ -77,18 +89,22 @@ fn revision(map: &ConfigMap) -> i64 {
     map.resource_version().parse().unwrap_or(0)
 }
 
-async fn delivery(watched: &Live<Watched>, revision: i64) -> Result<String, String> {
+async fn delivery(probing: &Probing, watched: &Live<Watched>, revision: i64) -> Result<String, String> {
     let delivered = async {
         while watched.get().revision < revision {
             watched.changed().await;
         }
     };
-    let result = timeout(DELIVERY_TIMEOUT, delivered).await;
-    if result.is_err() {
-        watched.set(Watched { missed: revision, ..watched.get() });
+    let written_ns = probing.recorder.now_ns();
+    let is_late = timeout(DELIVERY_TIMEOUT, delivered).await.is_err();
+    let state = watched.get();
+    if is_late {
+        watched.set(Watched { missed: revision, missed_ns: Some(written_ns), ..state.clone() });
     }
-    let Watched { server, .. } = watched.get();
-    result.map(|()| server.clone()).map_err(|_| format!("the watch on {server} lacks revision {revision}"))
+    if is_late && !state.keeps_pace(probing.recorder.now_ns()) {
+        return Err(format!("the watch on {} lacks revision {revision}", state.server));
+    }
+    Ok(state.server)
 }
 
 /// Completes if the watch is late because its server has restarted. A reboot between two checks of the load balancer
@@ -133,5 +149,19 @@ async fn watch(balancer: &Balancer, client: u32, name: &str, watched: &Live<Watc
         if matches!(server.forward(follow).await, Ok(Err(error)) if error.is_expired()) {
             options.resource_version.clear();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_watch_that_delivers_within_the_lag_keeps_pace() {
+        let delivered = |revision| Watched { revision, missed: 7, missed_ns: Some(0), ..Watched::default() };
+        assert!(delivered(7).keeps_pace(2_500_000_000));
+        assert!(!delivered(6).keeps_pace(2_500_000_000));
+        assert!(!delivered(7).keeps_pace(3_500_000_000));
+        assert!(!Watched::default().keeps_pace(0));
     }
 }
