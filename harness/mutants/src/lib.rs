@@ -130,10 +130,8 @@ const HARDEST: usize = 10;
 pub fn mutants(arguments: &Mutants) -> anyhow::Result<Exit> {
     let root = cargo::root()?;
     let names = names_of(&root, arguments)?;
+    check_names(&names)?;
     let all = read_all(&root)?;
-    if let Some(unknown) = names.iter().find(|name| !all.iter().any(|(it, _)| it == *name)) {
-        return Err(usage(format!("no mutant is named {unknown}; the patches in {PATCH_DIRECTORY} give the names")));
-    }
     // All patches are planted, even if only some are tried.
     let problems = problems(&root, &all)?;
     if !problems.is_empty() {
@@ -284,15 +282,25 @@ pub fn one(name: &str, effort: SearchLimits, jobs: Option<u16>) -> anyhow::Resul
 /// # Errors
 /// Fails if a name is unknown, or if the copy cannot be made or built.
 pub fn build_seaworthy(names: &[String]) -> anyhow::Result<PathBuf> {
+    check_names(names)?;
     let root = cargo::root()?;
     let mut patches = all(&root)?;
     patches.retain(|patch| names.contains(&patch.name));
-    if let Some(unknown) = names.iter().find(|name| !patches.iter().any(|patch| patch.name == **name)) {
-        bail!("no mutant is named {unknown}; the patches in {PATCH_DIRECTORY} give the names");
-    }
     let mirror = Mirror::open(&root, &root.join("target/mutants/copy"))?;
     mirror.sync(&planted(&root, &patches).map_err(anyhow::Error::msg)?.0)?;
     cargo::build(mirror.path(), "seaworthy", Profile::Trial, &root.join("target/mutants/target"))
+}
+
+/// Checks that each name is that of a mutant.
+///
+/// # Errors
+/// Returns a usage error for an unknown name. Also fails if the patches cannot be read.
+pub fn check_names(names: &[String]) -> anyhow::Result<()> {
+    let all = read_all(&cargo::root()?)?;
+    if let Some(unknown) = names.iter().find(|name| !all.iter().any(|(it, _)| it == *name)) {
+        return Err(usage(format!("no mutant is named {unknown}; the patches in {PATCH_DIRECTORY} give the names")));
+    }
+    Ok(())
 }
 
 /// Reads all patches, which must be valid.

@@ -1,6 +1,6 @@
 //! Tests `real --minutes` on local hosts: namespaces as root, and loopback otherwise.
 
-use crate::commands::Folder;
+use crate::commands::{Ended, Folder};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,6 +16,14 @@ const EARLY_FAULTS: [&str; 7] = ["real", "--minutes", "1", "--faults", "node-pau
 
 /// Time after which a test gives up on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
+
+#[test]
+fn a_dry_run_refuses_an_unknown_mutant() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_seatrial"));
+    let ended = Ended::from(&command.args(["real", "--minutes=1", "--dry-run", "--mutants=nope"]).output().unwrap());
+    assert_eq!(ended.code, Some(2), "{ended:?}");
+    assert!(ended.err.contains("no mutant is named nope"), "{ended:?}");
+}
 
 #[test]
 #[ignore = "needs python3"]

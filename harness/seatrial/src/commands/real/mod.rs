@@ -39,6 +39,9 @@ pub fn real(arguments: &Real) -> anyhow::Result<Exit> {
         let advice = "pass the path of a seaworthy binary, or omit --program to build one";
         return Err(usage(format!("no program at {}; {advice}", path.display())));
     }
+    if arguments.program.is_none() && !arguments.mutants.is_empty() {
+        mutants::check_names(&arguments.mutants)?;
+    }
     if arguments.minutes.is_none() && arguments.runtime != real::Runtime::Hollow {
         return Err(usage("a trial of the store runs no containers; omit --runtime, or use --minutes"));
     }
