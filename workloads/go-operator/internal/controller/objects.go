@@ -30,7 +30,7 @@ func passwordSecret(db *seav1.Database) *corev1.Secret {
 
 // schemaJob returns a Job that waits for the database and creates its tables.
 func schemaJob(db *seav1.Database) *batchv1.Job {
-	password := &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: db.Name}}
+	password := &corev1.SecretEnvSource{Name: db.Name}
 	return &batchv1.Job{
 		ObjectMeta: ownedBy(db, db.Name+"-schema"),
 		Spec: batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{
