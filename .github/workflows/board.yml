@@ -9,7 +9,7 @@ permissions:
 jobs:
   board:
     runs-on: ubuntu-latest
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 330
     steps:
       - uses: actions/checkout@v7

@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-latest
     container:
       # The version is fixed, because each release of Clippy has new lints.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Tests create mounts, networks and cgroups, and leave orphans that must be reaped.
       options: --privileged --cgroupns=host --init
     timeout-minutes: 90

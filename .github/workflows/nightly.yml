@@ -29,7 +29,7 @@ env:
 jobs:
   build:
     runs-on: ubuntu-latest
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 60
     outputs:
       seed: ${{ steps.seed.outputs.seed }}
@@ -57,7 +57,7 @@ jobs:
   trials:
     needs: build
     runs-on: ubuntu-latest
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 330
     strategy:
       fail-fast: false
@@ -85,7 +85,7 @@ jobs:
     needs: [build, trials]
     if: ${{ !cancelled() && needs.build.result == 'success' }}
     runs-on: ubuntu-latest
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
@@ -111,7 +111,7 @@ jobs:
     name: ${{ matrix.job }}
     runs-on: ubuntu-latest
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Jobs create mounts, networks and cgroups, and leave orphans that must be reaped.
       options: --privileged --cgroupns=host --init
     timeout-minutes: 180
@@ -131,6 +131,10 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
+      - uses: actions/setup-go@v7
+        with:
+          go-version-file: workloads/go-operator/go.mod
+          cache: false
       - run: cargo nightly "$JOB" ${SEED:+--seed "$SEED"}
       - uses: actions/upload-artifact@v7
         if: always()

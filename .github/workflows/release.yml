@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-latest
     container:
       # `seatrial` needs a glibc as new as this image's.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The test of the archive creates mounts and a network.
       options: --privileged --init
     timeout-minutes: 120

@@ -2,13 +2,14 @@
 # Checks all Python of the project with ruff and mypy, which it installs below target/.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-TOOLS=(ruff==0.17.8 mypy==2.5.0 types-PyYAML==6.0.12.20261226)
+TOOLS=(ruff==0.17.8 mypy==2.5.0 types-PyYAML==6.0.12.20261230)
 
 venv=target/python-lints
-if [ "$(cat $venv/installed 2>/dev/null)" != "$PWD ${TOOLS[*]}" ]; then
-	python3 -m venv --clear $venv || { echo "error: this needs Python 3.11 with venv; on Debian: apt-get install python3-venv" >&2; exit 1; }
+wanted="$PWD $(python3 --version) ${TOOLS[*]}"
+if [ "$(cat $venv/installed 2>/dev/null)" != "$wanted" ]; then
+	python3 -m venv --clear $venv || { echo "error: this needs Python 3.15 with its module venv" >&2; exit 1; }
 	$venv/bin/pip install --quiet --disable-pip-version-check "${TOOLS[@]}"
-	echo "$PWD ${TOOLS[*]}" >$venv/installed
+	echo "$wanted" >$venv/installed
 fi
 
 status=0

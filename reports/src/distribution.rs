@@ -101,7 +101,7 @@ impl Distribution {
         let mut values = Vec::from_iter(ended.chain(self.open.iter().map(|(ns, times)| (*ns, true, *times))));
         values.sort_unstable();
         let percentile = |percent: u64, needed: u64| {
-            let rank = Some(u64::div_ceil(seeds * percent, 100)).filter(|_| seeds >= needed)?;
+            let rank = (seeds >= needed).then_some(u64::div_ceil(seeds * percent, 100))?;
             let mut seen = 0;
             values.iter().find_map(|&(ns, is_open, times)| {
                 seen += times;

@@ -72,7 +72,7 @@ class Unreadable(Exception):
 class GoType:
     """A type as written in Go, and the package in which it was written."""
 
-    package: "Package"
+    package: Package
     text: str
 
     def inside(self, text):

@@ -6,6 +6,7 @@
 //! ```
 //! An entry without data is the one that a new leader appends; it carries no command.
 
+use crate::encoding;
 use crate::format::{Format, UnreadFormat};
 use crate::roster::Roster;
 use crate::types::{
@@ -98,7 +99,7 @@ impl Command {
             data.extend_from_slice(&[0; CHECKSUM_BYTES]);
         }
         let body = data.len();
-        let mut data = postcard::to_extend(self, data).expect("plain data encodes into memory");
+        encoding::append(&mut data, self);
         if checked {
             let checksum = crc32c::crc32c(&data[body..]).to_le_bytes();
             data[body - CHECKSUM_BYTES..body].copy_from_slice(&checksum);
@@ -149,11 +150,7 @@ impl Command {
             }
             body = checked;
         }
-        match postcard::take_from_bytes::<Command>(body) {
-            Ok((command, [])) => Ok(command),
-            Ok((_, rest)) => Err(CommandError::Damaged(format!("it has {} extra bytes", rest.len()))),
-            Err(error) => Err(CommandError::Damaged(error.to_string())),
-        }
+        encoding::decode(body).map_err(CommandError::Damaged)
     }
 
     /// Returns the values of all its puts.

@@ -14,6 +14,7 @@ pub mod client;
 pub mod command;
 pub mod data_dir;
 mod divergence;
+mod encoding;
 pub mod format;
 mod interface;
 pub mod lease;

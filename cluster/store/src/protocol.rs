@@ -13,6 +13,7 @@
 //! **Invariant:** a frame longer than its limit is refused as soon as its header is read
 //! (`an_overlong_frame_is_refused_at_its_header`).
 
+use crate::encoding;
 use crate::types::{ClientError, MAX_REQUEST_BYTES, Request, Response, WatchRequest, WatchResponse};
 use bytes::{Buf, Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
@@ -78,8 +79,7 @@ pub enum ToClientBody {
 pub fn put_frame<T: Serialize>(out: &mut Vec<u8>, message: &T, max: usize) -> Result<(), FrameTooLong> {
     let start = out.len();
     out.extend_from_slice(&[0; FRAME_HEADER]);
-    let taken = std::mem::take(out);
-    *out = postcard::to_extend(message, taken).expect("plain data encodes into memory");
+    encoding::append(out, message);
     let length = out.len() - start - FRAME_HEADER;
     if length > max {
         out.truncate(start);
@@ -122,11 +122,7 @@ pub fn take_frame(input: &mut BytesMut, max: usize) -> Result<Option<Bytes>, Fra
 /// # Errors
 /// `InvalidData` if the content does not match this version of the protocol; close the connection.
 pub fn decode<T: DeserializeOwned>(content: &[u8]) -> io::Result<T> {
-    match postcard::take_from_bytes(content) {
-        Ok((message, [])) => Ok(message),
-        Ok((_, rest)) => Err(invalid(format!("a frame has {} extra bytes", rest.len()))),
-        Err(error) => Err(invalid(format!("cannot decode a frame: {error}"))),
-    }
+    encoding::decode(content).map_err(|cause| invalid(format!("cannot decode a frame: {cause}")))
 }
 
 /// Checks the other side's preamble.

@@ -283,7 +283,7 @@ struct Head {
 
 /// Encodes head and metadata. Also returns the checksum from which all others start.
 fn encode_head(meta: &SnapshotMeta, data_bytes: usize) -> (Bytes, u32) {
-    let meta = postcard::to_stdvec(meta).expect("plain data always has an encoding");
+    let meta = postcard::to_vec(meta).expect("plain data always has an encoding");
     let mut out = BytesMut::with_capacity(HEAD_BYTES + meta.len());
     out.put_slice(&MAGIC);
     out.put_u32_le(FORMAT);

@@ -74,7 +74,7 @@ fn of_role(record: &Record, role: Inspected) -> Option<Unproven> {
     let has_majority = exclusions.able(Work::Voting, &[]).iter().any(|(_, until_ns)| *until_ns >= record.ended_ns);
     let alarm = |it: &Inspection| {
         let problem = record.cluster.alarms.iter().rfind(|alarm| alarm.member == it.number)?.problems.first()?;
-        Some(format!("s{} {problem}", it.number + 1)).filter(|_| inspected().all(|it| it.is_touched))
+        inspected().all(|it| it.is_touched).then(|| format!("s{} {problem}", it.number + 1))
     };
     let obstacle = match role {
         _ if inspected().all(|it| it.problem.is_some()) => describe(first),

@@ -5,9 +5,7 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TypeVar
 
-T = TypeVar("T")
 BEGUN = time.monotonic()
 HERE = Path(__file__).resolve().parent
 MODULE = HERE.parents[2] / "cluster/cloud/terraform"
@@ -30,7 +28,7 @@ def run(*words: str | Path, stdin: str = "") -> str:
     return done.stdout
 
 
-def until(goal: str, condition: Callable[[], T | None], seconds: int = 240) -> T:
+def until[T](goal: str, condition: Callable[[], T | None], seconds: int = 240) -> T:
     """Returns the first true result of a condition, whose commands may fail meanwhile."""
     deadline, failure = time.monotonic() + seconds, None
     while time.monotonic() < deadline:

@@ -139,7 +139,7 @@ fn of_file(name: &str) -> Option<Result<Config, ScenarioError>> {
         return Some(record::read_scenario(Path::new(name), &bases(), read));
     }
     let text = match &of_test {
-        Some(text) => Some(text.as_str()).filter(|_| name == TEST_SCENARIO),
+        Some(text) => (name == TEST_SCENARIO).then_some(text.as_str()),
         None => built_in::file(&format!("{name}.toml")),
     };
     Some(record::parse_scenario(Path::new(name), text?, &bases(), read))

@@ -216,7 +216,7 @@ class Subject:
     schemas: Schemas
 
     @staticmethod
-    def find(server: Server, valid: Json, namespace: str) -> "Subject | None":
+    def find(server: Server, valid: Json, namespace: str) -> Subject | None:
         group = "/api/v1" if valid["apiVersion"] == "v1" else f"/apis/{valid['apiVersion']}"
         resources = {resource["name"]: resource for resource in server.document(group).get("resources", [])}
         for name, resource in resources.items():

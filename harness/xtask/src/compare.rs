@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::process::{Command, ExitCode};
 
 pub const HELP: &str = "\
-Needs root, and Python 3.11 with PyYAML. `harness/upstream/compare/kubernetes.sh install` installs Kubernetes.
+Needs root, and Python 3.15 with PyYAML. `harness/upstream/compare/kubernetes.sh install` installs Kubernetes.
 
 Exit codes:
   0  no unexpected difference
@@ -175,7 +175,7 @@ fn check_machine() -> anyhow::Result<()> {
     }
     let works =
         |program, words: [&str; 2]| Command::new(program).args(words).output().is_ok_and(|it| it.status.success());
-    ensure!(works("python3", ["-c", "import yaml"]), "python3 lacks PyYAML; on Debian: apt-get install python3-yaml");
+    ensure!(works("python3", ["-c", "import yaml"]), "python3 lacks PyYAML; run: python3 -m pip install PyYAML");
     ensure!(works("unshare", ["--net", "true"]), "cannot create a network namespace; that needs CAP_SYS_ADMIN");
     Ok(())
 }

@@ -63,7 +63,7 @@ impl Recording {
         let mut buffer = vec![0; compress_bound(json.len())];
         let (bytes, _) = compress_slice(&mut buffer, json.as_bytes(), DeflateConfig::best_compression());
         let packed = Packed { name: &self.script.name, size: json.len(), bytes };
-        postcard::to_stdvec(&packed).expect("strings and bytes can be encoded")
+        postcard::to_vec(&packed).expect("strings and bytes can be encoded")
     }
 }
 
@@ -91,7 +91,7 @@ impl<'a> Packed<'a> {
     pub fn split(mut file: &'a [u8]) -> Result<Vec<Self>, Error> {
         let mut all = Vec::new();
         while !file.is_empty() {
-            let (packed, rest) = postcard::take_from_bytes(file).map_err(damaged)?;
+            let (packed, rest) = postcard::take_from_bytes(file).map_err(|_| damaged("an entry cannot be decoded"))?;
             all.push(packed);
             file = rest;
         }

@@ -261,7 +261,8 @@ pub(super) fn normalize_base64(text: &str) -> Result<Value, DecodeError> {
     let text: String = text.chars().filter(|c| !matches!(c, '\r' | '\n')).collect();
     let bytes = STANDARD.decode(&text).map_err(|error| {
         let place = match error {
-            base64::DecodeError::InvalidByte(place, _) | base64::DecodeError::InvalidLastSymbol(place, _) => place,
+            base64::DecodeError::InvalidByte(place, _)
+            | base64::DecodeError::InvalidLastSymbol { offset: place, .. } => place,
             base64::DecodeError::InvalidLength(_) | base64::DecodeError::InvalidPadding => text.len(),
         };
         DecodeError { message: format!("illegal base64 data at input byte {place}"), mistake: Mistake::Base64 }

@@ -61,6 +61,7 @@ fn quoted_text_may_end_below_its_key() {
     check("data:\n  a: \"x\n  y\"\n  b: 'x\n  '\n", expect![[r#"{"data":{"a":"x y","b":"x "}}"#]]);
     check("a: \"x\\\"\ny\"\nb: 'it''s\n\n''x''\n'\n", expect![[r#"{"a":"x\" y","b":"it's\n'x' "}"#]]);
     check("a:\n- b: \"x\\\n  y\"\n  c: é\n  d: 'x\n  y' \n", expect![[r#"{"a":[{"b":"xy","c":"é","d":"x y"}]}"#]]);
+    check("a:\n- \"x\ny\"\n- - 'x\n  y'\n", expect![[r#"{"a":["x y",["x y"]]}"#]]);
     check("a: \"x\ny", expect!["error converting YAML to JSON: yaml: line 1: invalid indentation in quoted scalar"]);
 }
 

@@ -9,7 +9,8 @@ use serde_json::json;
 fn edits_get_the_same_responses_as_in_kubernetes() {
     let mut wrong = Vec::new();
     for Case { line, valid, verb, path, value, answer } in cases() {
-        let old = Some(create(&valid).unwrap()).filter(|_| verb != "create");
+        let created = create(&valid).unwrap();
+        let old = (verb != "create").then_some(created);
         let new = edited(old.as_ref().unwrap_or(&valid), path, &value);
         let mut result = write(&new, old.as_ref(), (verb == "status").then_some(Subresource::Status));
         let answer = answer.replace('~', path);

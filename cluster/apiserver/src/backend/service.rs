@@ -89,7 +89,7 @@ fn choose(
                 Some((pod, ip)) => (Some(pod), ip),
                 None => (None, endpoint.addresses.first().filter(|_| without_pod)?.parse().ok()?),
             };
-            Some((pod, SocketAddr::new(ip, number))).filter(|_| place::is_allowed(ip, core.config.loopback_pods))
+            place::is_allowed(ip, core.config.loopback_pods).then_some((pod, SocketAddr::new(ip, number)))
         }));
     }
     if addresses.is_empty() {

@@ -56,6 +56,7 @@ impl TimeProvider for HostClock {
 /// Returns the provider that draws randomness from the operating system.
 pub fn system_provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange, as the threat model states")]
         let mut provider = CryptoProvider { key_provider: &Keys, ..rustls::crypto::ring::default_provider() };
         let algorithms = &mut provider.signature_verification_algorithms;
         algorithms.all = [algorithms.all, WITH_SHA512, WITH_SHORTER_HASHES].concat().leak();

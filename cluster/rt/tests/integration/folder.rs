@@ -151,7 +151,7 @@ fn concurrent_file_swaps_cannot_escape_the_directory() {
                 let volume = rustix::fs::open(place.0.join("volume"), OFlags::PATH, Mode::empty()).unwrap();
                 let (mut random, mut done) = (Random::from_seed(seed), 0);
                 while !stop.load(Ordering::Relaxed) {
-                    match left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)) {
+                    match left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)) {
                         Ok(_) => done += disturb(&volume, &outside, &mut random).iter().count(),
                         Err(_) => std::thread::yield_now(),
                     }

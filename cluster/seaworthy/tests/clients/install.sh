@@ -10,7 +10,7 @@ set -euo pipefail
 # One minor version behind the API: within kubectl's supported skew, and the newest on conda-forge.
 KUBECTL=1.34.1
 HELM=(3.19.0 4.2.0)
-PYTHON_CLIENT=35.0.0
+PYTHON_CLIENT=37.0.3
 GO=1.25.5
 
 mkdir -p "${1:?usage: install.sh DIRECTORY}"

@@ -125,7 +125,7 @@ impl Roster {
 
     /// Returns the roster's share of the state's hash.
     pub(crate) fn hash(&self) -> u64 {
-        rt::hash::fnv64(postcard::to_stdvec(self).expect("plain data encodes into memory"))
+        rt::hash::fnv64(postcard::to_vec(self).expect("plain data encodes into memory"))
     }
 }
 

@@ -14,13 +14,13 @@
 //! **Invariant:** a restored state has the same hash as the original, or is refused (`damaged_snapshot_is_refused`).
 
 use super::{Pinned, StateMachine};
+use crate::encoding;
 use crate::format::{Format, Formats, UnreadFormat};
 use crate::lease::{Lease, LeaseTable};
 use crate::mvcc::Tree;
 use crate::roster::Roster;
 use crate::types::KeyValue;
 use bytes::Bytes;
-use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 
 /// Size at which a chunk ends, after a whole record. It keeps both the number of chunks and the memory low.
@@ -85,7 +85,7 @@ impl StateMachine {
 
     /// Returns the total length of the chunks of [`Self::snapshot`], in bytes.
     pub fn snapshot_bytes(&self) -> usize {
-        let size = |record| postcard::serialize_with_flavor(&record, Size::default()).expect("plain data has a size");
+        let size = |record| postcard::serialized_size(&record).expect("plain data has a size");
         FORMAT_BYTES + self.records().map(|record| RECORD_HEADER + size(record)).sum::<usize>()
     }
 
@@ -149,7 +149,7 @@ impl Iterator for Chunks<'_> {
             }
             let start = chunk.len();
             chunk.extend_from_slice(&[0; RECORD_HEADER]);
-            chunk = postcard::to_extend(&record, chunk).expect("plain data encodes into memory");
+            encoding::append(&mut chunk, &record);
             let length = chunk.len() - start - RECORD_HEADER;
             let length = u32::try_from(length).expect("one revision's changes stay below 4 GiB");
             chunk[start..start + RECORD_HEADER].copy_from_slice(&length.to_le_bytes());
@@ -198,11 +198,8 @@ impl Restorer {
             }
             let content = at + RECORD_HEADER..at + RECORD_HEADER + length;
             let Some(record) = self.input.get(content.clone()) else { break };
-            let record = match postcard::take_from_bytes(record) {
-                Ok((record, [])) => record,
-                Ok((_, rest)) => return Err(damaged(format!("a record has {} extra bytes", rest.len()))),
-                Err(error) => return Err(damaged(error.to_string())),
-            };
+            let record =
+                encoding::decode(record).map_err(|cause| damaged(format!("cannot decode a record: {cause}")))?;
             load(&mut self.state, &mut self.ended, record).map_err(damaged)?;
             at = content.end;
         }

@@ -18,6 +18,7 @@ use super::{Identity, WalError};
 use bytes::{BufMut, BytesMut};
 use postcard::ser_flavors::Flavor;
 use serde::Serialize;
+use std::convert::Infallible;
 use std::ops::Range;
 
 /// Version of the encoding of segments and records.
@@ -259,18 +260,20 @@ struct Tail<'a>(&'a mut BytesMut);
 
 impl Flavor for Tail<'_> {
     type Output = ();
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
-    fn try_extend(&mut self, data: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, data: &[u8]) -> Result<(), Infallible> {
         self.0.extend_from_slice(data);
         Ok(())
     }
 
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0.put_u8(byte);
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<()> {
+    fn finalize(self) -> Result<(), Infallible> {
         Ok(())
     }
 }

@@ -11,6 +11,7 @@
 use super::record::{Head, Kind, Position, Record, scan};
 use super::segment;
 use super::{Identity, WalError};
+use crate::encoding;
 use raft::{Entry, HardState, Index, SnapshotMeta};
 use serde::de::DeserializeOwned;
 
@@ -191,7 +192,8 @@ impl Replay {
     }
 
     fn decode_payload<T: DeserializeOwned>(&self, at: (u64, usize), payload: &[u8]) -> Result<T, WalError> {
-        postcard::from_bytes(payload)
+        encoding::take(payload)
+            .map(|(value, _)| value)
             .map_err(|error| self.corrupt(at.0, at.1, &format!("a record with a valid checksum is invalid ({error})")))
     }
 

@@ -232,7 +232,7 @@ impl Traffic {
         let Some(pod) = self.pods.get(&backend.pod_uid) else { return Reply::Starting };
         let workload = self.model.workloads[pod.workload].at(pod.version);
         let container = match backend.port {
-            ANY_PORT => Some(&workload.main).filter(|_| workload.kind != Kind::Job),
+            ANY_PORT => (workload.kind != Kind::Job).then_some(&workload.main),
             port => workload.listeners.get(&port),
         };
         container.map_or(Reply::NotListening, |name| pod.reply(name))

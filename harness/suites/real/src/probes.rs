@@ -95,7 +95,7 @@ impl Probes {
     /// Probes until it is dropped, and deletes the pod of [`App::Deleted`] at each of the given times.
     pub(crate) async fn run(self, clock: Clock, deletions: Vec<Ns>) {
         let (mut deletions, mut next) = (deletions.into_iter().peekable(), Instant::now());
-        for tick in 0.. {
+        for tick in 0..=u32::MAX {
             {
                 let mut state = lock(&self.state);
                 state.log.ended_ns = clock.now_ns();

@@ -85,7 +85,7 @@ impl<T: Archived> Archive<T> {
     }
 
     fn pack(&mut self) {
-        let data = postcard::to_stdvec(&self.open).expect("plain data always has an encoding");
+        let data = postcard::to_vec(&self.open).expect("plain data always has an encoding");
         self.packs.push(lz4_flex::block::compress_prepend_size(&data).into());
         self.open.clear();
         self.open_bytes = 0;

@@ -18,7 +18,7 @@ pub struct Job {
     pub root: bool,
     /// Packages of Debian 12, separated by spaces.
     pub debian: &'static [&'static str],
-    /// Packages of conda-forge. Their programs come first in `PATH`.
+    /// Packages of conda-forge. Those of one entry are installed together. Their programs come first in `PATH`.
     pub conda: &'static [&'static str],
     /// Commands without which no step can run.
     pub prepare: &'static [&'static str],
@@ -33,7 +33,7 @@ const HOSTS: &str = "e2fsprogs iproute2 nftables python3";
 const CONTAINERS: &str = "busybox-static containerd containernetworking-plugins iptables runc";
 const EMULATOR: &str = "debootstrap openssh-client qemu-system-x86";
 
-const GO: &str = "go-nocgo=1.26";
+const PYTHON: &str = "python=3.15 pyyaml";
 const KUBECTL: &str = "kubernetes-client=1.34";
 
 const INSTALL_KUBERNETES: &str = "harness/upstream/compare/kubernetes.sh install";
@@ -133,7 +133,6 @@ pub const JOBS: &[Job] = &[
     Job {
         name: "go-operator",
         about: "Runs trials of an operator made with controller-runtime, and of its planted bugs",
-        conda: &[GO],
         prepare: &[
             "cargo build --bin seatrial",
             r#"go build -C workloads/go-operator -buildvcs=false -o "$JOBS/tools/manager" ./cmd"#,
@@ -153,7 +152,7 @@ pub const JOBS: &[Job] = &[
         name: "clients",
         about: "Runs operators made with controller-runtime and kube-rs, and streams of client-go and grpc-go",
         debian: &["openssl"],
-        conda: &[GO, KUBECTL],
+        conda: &[KUBECTL],
         steps: &["cargo test -p seaworthy --test kubectl --test integration -- --ignored made_with_"],
         ..PLAIN
     },
@@ -185,8 +184,8 @@ pub const JOBS: &[Job] = &[
         name: "compare",
         about: "Compares Seaworthy with Kubernetes",
         root: true,
-        debian: &[HOSTS, CONTAINERS, "curl jq openssl python3-yaml"],
-        conda: &[KUBECTL],
+        debian: &[HOSTS, CONTAINERS, "curl jq openssl"],
+        conda: &[KUBECTL, PYTHON],
         prepare: &[INSTALL_KUBERNETES, "cargo test -p seaworthy --test kubectl --no-run"],
         steps: &[
             "python3 harness/upstream/release/messages.py",
@@ -208,7 +207,7 @@ pub const JOBS: &[Job] = &[
         root: true,
         debian: &[HOSTS, "curl openssl"],
         // Servers must refuse this etcd.
-        conda: &[GO, KUBECTL, "etcd=3.4"],
+        conda: &[KUBECTL, "etcd=3.4"],
         prepare: &[BUILD_ETCD],
         steps: &[
             r#"harness/simulation/simetcd/real.sh target/bench/bin/etcd "$(command -v etcd)" "$OUT""#,
@@ -220,7 +219,7 @@ pub const JOBS: &[Job] = &[
         about: "Measures speed and memory beside Kubernetes",
         root: true,
         debian: &["curl iproute2 openssl"],
-        conda: &[GO],
+        conda: &[],
         prepare: &[INSTALL_KUBERNETES, "cargo build --profile {{release|dev}} --bin seaworthy"],
         steps: &[
             "cd harness/upstream/bench && gofmt -l . | diff /dev/null - && go vet -buildvcs=false . && go test \
@@ -235,7 +234,7 @@ pub const JOBS: &[Job] = &[
         about: "Gives Kubernetes and Seaworthy the same real faults",
         root: true,
         debian: &[HOSTS, CONTAINERS, "haproxy"],
-        conda: &[GO],
+        conda: &[],
         prepare: &[
             BUILD_ETCD,
             r#"programs=$(harness/upstream/compare/kubernetes.sh install) && mkdir -p "$JOBS/tools/kubernetes"
@@ -284,7 +283,7 @@ pub const JOBS: &[Job] = &[
         about: "Sends HTTP, HTTPS and gRPC through Traefik and the Gateway API, and lets it judge guarded Ingresses",
         root: true,
         debian: &[HOSTS, CONTAINERS, "curl docker-registry openssl skopeo"],
-        conda: &[GO, KUBECTL, "etcd=3.4", "traefik=3.7"],
+        conda: &[KUBECTL, "etcd=3.4", "traefik=3.7"],
         prepare: &[r#"go mod download -json sigs.k8s.io/gateway-api@v1.5.1 >"$OUT/module.json""#],
         steps: &[
             r#"export GATEWAY_API=$(sed -n 's/.*"Dir": "\(.*\)".*/\1/p' "$OUT/module.json")
@@ -331,8 +330,8 @@ pub const JOBS: &[Job] = &[
         name: "aws",
         about: "Tests the module and the program against a mock of AWS",
         root: true,
-        debian: &[HOSTS, EMULATOR, "python3-venv"],
-        conda: &[KUBECTL, "nodejs=20"],
+        debian: &[HOSTS, EMULATOR],
+        conda: &[KUBECTL, PYTHON, "nodejs=26"],
         prepare: &[
             "harness/tools/aws/install.sh target/aws-tools",
             BUILD_PROGRAMS,

@@ -161,10 +161,11 @@ fn variables(root: &Path, job: &Job, arguments: &Arguments) -> anyhow::Result<Ve
 
 /// Installs a package such as `etcd=3.4` unless it is there, and returns the directory of its programs.
 fn install_conda(tools: &Path, package: &str) -> anyhow::Result<PathBuf> {
-    let prefix = tools.join(package.replace('=', "-"));
+    let prefix = tools.join(package.replace(['=', ' '], "-"));
     if !prefix.join("bin").exists() {
         let mut command = Command::new("micromamba");
-        command.args(["create", "--quiet", "--yes", "--channel", "conda-forge", package, "--prefix"]).arg(&prefix);
+        command.args(["create", "--quiet", "--yes", "--channel", "conda-forge", "--prefix"]).arg(&prefix);
+        command.args(package.split(' '));
         dist::run(&mut command).with_context(|| format!("cannot install {package}, which needs micromamba"))?;
     }
     Ok(prefix.join("bin"))

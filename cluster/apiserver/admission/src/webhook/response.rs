@@ -257,7 +257,7 @@ fn from_base64(text: &str) -> Result<Vec<u8>, String> {
     let text = text.replace(['\r', '\n'], "");
     STANDARD.decode(&text).map_err(|error| {
         let at = match error {
-            base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol(at, _) => at,
+            base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol { offset: at, .. } => at,
             base64::DecodeError::InvalidLength(_) | base64::DecodeError::InvalidPadding => text.len() / 4 * 4,
         };
         format!("illegal base64 data at input byte {at}")

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 pub(super) fn problems<'a>(name: &str, parts: impl Fn(&str) -> Vec<(&'a Id, &'a Part)>) -> Vec<(Id, Problem)> {
     let own = parts(name);
     let wildcard = name.split_once('.').filter(|(first, _)| *first != "*").map(|(_, rest)| format!("*.{rest}"));
-    let broader = wildcard.iter().map(String::as_str).chain(Some("").filter(|_| !name.is_empty()));
+    let broader = wildcard.iter().map(String::as_str).chain((!name.is_empty()).then_some(""));
     let broader: Vec<_> = broader.flat_map(&parts).collect();
     let has_all_paths = own.iter().flat_map(|(_, part)| &part.rules).any(|rule| rule.condition.matches_all());
     let has_tls = own.iter().any(|(_, part)| part.tls);

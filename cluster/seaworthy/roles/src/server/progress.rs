@@ -85,7 +85,7 @@ impl Monitor {
 
     /// Acts on a check that does not complete. Never returns.
     async fn while_late(&self, step: &Live<CheckStep>, slow_until: &mut Instant) {
-        for ticks in 1_u64.. {
+        for ticks in 1..=u64::MAX {
             // A check that has waited for an election shows nothing about this server's speed.
             let was_ready = self.store.unready().is_none();
             sleep(TICK).await;

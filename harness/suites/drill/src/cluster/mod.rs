@@ -117,7 +117,7 @@ impl Cluster {
 
     /// Creates the objects of a rendering, places a snapshot's pods, and waits until nothing changes any more.
     pub(crate) async fn install(&self, version: Version) -> Result<(), RunError> {
-        let placing = Some(&*self.processes).filter(|_| !self.model.application.placement.is_empty());
+        let placing = (!self.model.application.placement.is_empty()).then_some(&*self.processes);
         self.admin.install(version, placing).await
     }
 

@@ -210,7 +210,7 @@ impl Session {
             self.world.spawn_on(host, "request", World::connecting_from(source, call_by_name(name, turn)))
         };
         let result = timeout(2 * TIMEOUT, task.abort_on_drop()).await.ok()?.ok()?;
-        Some(result.map(drop)).filter(|_| route.url.is_some() || node.is_none_or(|node| self.has_clients(node)))
+        (route.url.is_some() || node.is_none_or(|node| self.has_clients(node))).then_some(result.map(drop))
     }
 
     /// Returns the nodes of a zone that can have clients, those without a fault first.
