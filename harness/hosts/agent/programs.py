@@ -12,6 +12,7 @@ import subprocess
 from collections.abc import Callable
 
 import channel
+import system
 from channel import Message, Outbox
 
 F_GETPIPE_SZ = 1032
@@ -52,7 +53,7 @@ class Process:
         env = {**os.environ, **self.command["env"]}
         self.child = subprocess.Popen(argv, env=env, stdin=subprocess.DEVNULL, stdout=sink, stderr=sink)
         os.close(sink)
-        channel.spawn(self.follow, self.child, output, os.pidfd_open(self.child.pid))
+        channel.spawn(self.follow, self.child, output, system.open_process(self.child.pid))
 
     def signal(self, number: int) -> None:
         """Sends SIGTERM once, or SIGKILL. After SIGKILL the process is gone, so its files can be removed."""

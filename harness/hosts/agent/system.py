@@ -15,13 +15,21 @@ from channel import Message, write
 # An emulated machine needs a minute to stop its containers.
 COMMAND_SECONDS = 120
 LIBC = ctypes.CDLL(None, use_errno=True)
+SYS_PIDFD_OPEN = 434
 
 
-def call(function: str, *arguments: str | Path | int | None) -> None:
-    """Makes a system call that Python 3.9 lacks."""
+def call(function: str, *arguments: str | Path | int | None) -> int:
+    """Makes a system call that Python 3.9 lacks, and returns its result."""
     values = [os.fsencode(it) if isinstance(it, (str, Path)) else ctypes.c_ulong(it or 0) for it in arguments]
-    if getattr(LIBC, function)(*values) < 0:
+    result: int = getattr(LIBC, function)(*values)
+    if result < 0:
         raise OSError(f"{function}{arguments}: {os.strerror(ctypes.get_errno())}")
+    return result
+
+
+def open_process(pid: int) -> int:
+    """Returns a descriptor that is readable once the process has ended. Portable builds of Python lack `os.pidfd_open`."""
+    return call("syscall", SYS_PIDFD_OPEN, pid, 0)
 
 
 def run(*argv: str | Path, text: str = "", env: dict[str, str] | None = None) -> bytes:
