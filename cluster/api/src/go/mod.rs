@@ -7,6 +7,7 @@ pub use duration::{parse_duration, parse_unsigned_duration};
 
 use serde_json::Value;
 use std::fmt::{self, Display, Write};
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
 
 /// A string in quotes, as `%q` prints it.
 pub struct Quoted<'a>(pub &'a str);
@@ -33,8 +34,7 @@ pub fn is_printable(c: char) -> bool {
     if c.is_ascii() {
         return !c.is_ascii_control();
     }
-    // Rust escapes the same categories, but also combining marks at the beginning of a string.
-    String::from_iter(['a', c]).escape_debug().count() == 2
+    !matches!(c.general_category_group(), GeneralCategoryGroup::Separator | GeneralCategoryGroup::Other)
 }
 
 /// A number as `%v` prints it: with an exponent from a million up.

@@ -119,6 +119,7 @@ fn search(format: Format, args: &Args, deadline: Instant) -> Result<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use features as _;
 
     #[test]
     fn parsers_keep_their_properties_on_mutated_inputs() {
