@@ -5,6 +5,8 @@
 //! the cores. Work takes no time on a host that has no [`World::set_cpu`].
 //!
 //! **Invariant:** work delays the tasks of its own pool only (`work_delays_only_its_own_pool`).
+//!
+//! **Invariant:** a change of speed also applies to work that is queued (`queued_work_goes_at_the_new_speed`).
 
 use crate::timers::Timer;
 use crate::world::HARNESS;
@@ -19,6 +21,8 @@ use std::task::{Context, Poll, ready};
 pub(crate) const CORES: usize = 2;
 /// Backlog below which a task does not wait, which spares calm trials a timer for each step.
 const MIN_WAIT_NS: Ns = 1_000_000;
+/// Longest time for which a waiting task does not notice a change of speed. It is far below the bounds of guarantees.
+const MAX_SLEEP_NS: Ns = 500_000_000;
 
 /// Costs in a release build; `docs/testbed/trials.md` has the method. A write to a socket includes TLS.
 const STEP_NS: Ns = 2_000;
@@ -63,6 +67,25 @@ struct State {
     slowdown: Ns,
     /// The true time at which each thread becomes idle, by pool. With two cores, every pool has two threads.
     idle_at: [[Ns; CORES]; Pool::ALL.len()],
+    changes: Vec<SpeedChange>,
+}
+
+/// A change of the slowdown.
+#[derive(Clone, Copy)]
+struct SpeedChange {
+    at: Ns,
+    from: Ns,
+    to: Ns,
+}
+
+impl SpeedChange {
+    /// Moves the end of some work, so that what was left of it goes at the new speed.
+    fn apply(self, end: &mut Ns) {
+        if *end > self.at {
+            let left = u128::from(*end - self.at) * u128::from(self.to) / u128::from(self.from.max(1));
+            *end = self.at.saturating_add(left.try_into().unwrap_or(Ns::MAX));
+        }
+    }
 }
 
 impl Cpu {
@@ -82,13 +105,17 @@ pub(crate) struct Usage {
     pool: Pool,
     /// The true time at which its last step ends.
     done_at: Ns,
+    /// The true time at which its last wait ends.
+    turn_at: Ns,
     wait: Option<Timer>,
+    /// Number of changes of speed that its times include.
+    changes: usize,
 }
 
 impl Usage {
     /// Creates the usage of a task that the running one spawns.
     pub(crate) fn new() -> Self {
-        Self { pool: Pool::entered().unwrap_or(POOL.get()), done_at: 0, wait: None }
+        Self { pool: Pool::entered().unwrap_or(POOL.get()), done_at: 0, turn_at: 0, wait: None, changes: 0 }
     }
 
     pub(crate) fn is_waiting(&self) -> bool {
@@ -103,7 +130,15 @@ impl Usage {
         cx: &mut Context<'_>,
         step: impl FnOnce(&mut Context<'_>) -> T,
     ) -> Poll<T> {
-        let State { slowdown, idle_at } = *lock(&cpu.0);
+        let (slowdown, idle_at) = {
+            let state = lock(&cpu.0);
+            for change in &state.changes[self.changes..] {
+                change.apply(&mut self.done_at);
+                change.apply(&mut self.turn_at);
+            }
+            self.changes = state.changes.len();
+            (state.slowdown, state.idle_at)
+        };
         if slowdown == 0 {
             return Poll::Ready(step(cx));
         }
@@ -112,12 +147,14 @@ impl Usage {
         let (free_at, thread) = threads.zip(0..).min().expect("a pool has threads");
         let starts_at = free_at.max(self.done_at).max(now);
         if self.wait.is_none() && starts_at > now + MIN_WAIT_NS {
-            self.wait = Some(world.timer(HARNESS, starts_at));
+            self.turn_at = starts_at;
         }
-        if let Some(wait) = &mut self.wait {
-            ready!(wait.poll(cx));
+        while self.turn_at > now {
+            let wakes_at = self.turn_at.min(now + MAX_SLEEP_NS);
+            ready!(self.wait.get_or_insert_with(|| world.timer(HARNESS, wakes_at)).poll(cx));
             self.wait = None;
         }
+        self.wait = None;
         POOL.set(self.pool);
         COST_NS.set(STEP_NS);
         let output = step(cx);
@@ -134,6 +171,11 @@ impl World {
     /// Makes work on `host` take `slowdown` times as long as on a real machine. Only simulator A supports it.
     pub fn set_cpu(&self, host: HostId, slowdown: u32) {
         assert!(self.turmoil().is_none(), "work takes no time under turmoil");
-        lock(&self.host(host).cpu.0).slowdown = slowdown.into();
+        let host = self.host(host);
+        let mut state = lock(&host.cpu.0);
+        let change = SpeedChange { at: self.now_ns(), from: state.slowdown, to: slowdown.into() };
+        state.idle_at.as_flattened_mut().iter_mut().for_each(|end| change.apply(end));
+        state.slowdown = change.to;
+        state.changes.push(change);
     }
 }

@@ -554,3 +554,25 @@ fn work_delays_only_its_own_pool() {
         assert!(took > s(1) && other < ms(1) && same >= took, "{took:?} {other:?} {same:?}");
     });
 }
+
+#[test]
+fn queued_work_goes_at_the_new_speed() {
+    use rt::cpu::{self, Work};
+    check(|scene| async move {
+        scene.world.start(scene.b, || Box::pin(pending()));
+        scene.world.set_cpu(scene.b, 1_000);
+        let measure = async {
+            let began = Instant::now();
+            // This is 0.4 s of work at full speed.
+            cpu::count(Work::Handshake, 1_000);
+            sleep(ms(1)).await;
+            began.elapsed()
+        };
+        let measured = scene.world.spawn_on(scene.b, "measure", measure);
+        sleep(s(100)).await;
+        scene.world.set_cpu(scene.b, 10);
+        // A quarter is done, and the rest takes 3 s.
+        let took = measured.await.unwrap();
+        assert!((ms(102_900)..ms(103_100)).contains(&took), "{took:?}");
+    });
+}
