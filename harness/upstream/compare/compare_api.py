@@ -338,9 +338,9 @@ def load(files: list[Path], run: str) -> list[Json]:
     """The named objects in these files, each once."""
     objects = {}
     for tag in ("timestamp", "value"):  # Kubernetes reads dates and `=` as strings.
-        yaml.CSafeLoader.add_constructor(f"tag:yaml.org,2002:{tag}", lambda _, node: node.value)
+        yaml.SafeLoader.add_constructor(f"tag:yaml.org,2002:{tag}", lambda _, node: node.value)
     for file in files:
-        for document in yaml.load_all(file.read_text().replace("$run", run), yaml.CSafeLoader):
+        for document in yaml.load_all(file.read_text().replace("$run", run), yaml.SafeLoader):
             for item in document if isinstance(document, list) else (document or {}).get("items", [document]):
                 if isinstance(item, dict) and {"apiVersion", "kind"} <= item.keys() and "name" in item.get("metadata", {}):
                     objects[item["apiVersion"], item["kind"], item["metadata"]["name"]] = item

@@ -19,6 +19,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 /// Serves the webhooks until it cannot accept connections any more.
 pub async fn serve(port: u16) -> anyhow::Result<()> {
     let (certificate, key) = (CertificateDer::from_pem_file("tls.crt")?, PrivateKeyDer::from_pem_file("tls.key")?);
+    #[expect(deprecated, reason = "ring is the only provider, and naming it is deprecated too")]
     let config = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate], key)?;
     let tls = TlsAcceptor::from(Arc::new(config));
     let listener = TcpListener::bind(("127.0.0.1", port)).await?;
