@@ -14,6 +14,10 @@ pub const STEP_DOWN_NS: Ns = 10_000_000_000;
 /// much.
 pub const CHECKPOINT_NS: Ns = 5_000_000_000;
 
+/// Time after a restart in which the others may not have heard from a server: one failed dial, and the timeout of its
+/// heartbeats.
+pub const RECONNECTION_NS: Ns = 3 * SECOND_NS;
+
 /// Time for which a server may still honour a revoked permission. A server detects the loss of its leader within two
 /// election timeouts.
 pub const REVOCATION_NS: Ns = 10 * SECOND_NS;
@@ -54,6 +58,7 @@ impl GuaranteeRow {
         let limits = [
             ("{STEP_DOWN_NS}", duration(STEP_DOWN_NS)),
             ("{CHECKPOINT_NS}", duration(CHECKPOINT_NS)),
+            ("{RECONNECTION_NS}", duration(RECONNECTION_NS)),
             ("{REVOCATION_NS}", duration(REVOCATION_NS)),
             ("{NOTICE_NS}", duration(NOTICE_NS)),
             ("{FORCED_AFTER_NS}", duration(FORCED_AFTER_NS)),

@@ -52,8 +52,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C11 "fencing" Controllers Safety "Writes of a deposed leader are rejected."
         => Cluster(controllers::c11_deposed_leaders_are_refused::check) assumes [NoRestore]
         marks ["write of a deposed leader refused"];
-    /// No two processes consider themselves leader at the same time. After a fault has broken an assumption, they
-    /// may for a while, and fencing (C11) makes that safe.
+    /// No two processes consider themselves leader at the same time. After a fault has broken an assumption, or
+    /// within {RECONNECTION_NS} of a leader's restart, they may for a while, and fencing (C11) makes that safe.
     C11B "leader election" Controllers Safety "No two connected processes both act as leader."
         => Cluster(controllers::c11b_one_believed_leader::check) assumes [ElectionTimers Heartbeats NoRestore];
     /// A transaction whose precondition fails never applies.

@@ -6,7 +6,8 @@ use crate::cluster::facts::{CONTROLLERS, SCHEDULER, SECOND_NS};
 use crate::findings::Findings;
 use faults::Ns;
 use record::Assumption::{ElectionTimers, Heartbeats};
-use record::{ClusterEvent, Guarantee, Injection, Verdict};
+use record::bounds::RECONNECTION_NS;
+use record::{ClusterEvent, Guarantee, Injection, Observation, Verdict};
 use std::collections::BTreeMap;
 
 /// Controller name of the scheduler's writes.
@@ -31,7 +32,7 @@ const FAULT_RECOVERY_NS: Ns = 60 * SECOND_NS;
 /// expires and nothing more is sent, but the process cannot report that.
 ///
 /// The Leases of the controllers and the scheduler are fenced, so another process may also take them early from an
-/// unresponsive server. The old holder's leadership must still expire locally.
+/// unresponsive server, or from one that has just restarted. The old holder's leadership must still expire locally.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C11B);
     for (lease, leaderships) in leaderships(world) {
@@ -42,7 +43,8 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
                 let overlap_ns = before.until_ns.saturating_sub(belief.from_ns);
                 let is_taken_over = [CONTROLLERS, SCHEDULER].contains(&lease)
                     && overlap_ns <= MAX_LEADERSHIP_NS
-                    && was_disconnected(world, before.member, belief);
+                    && (was_disconnected(world, before.member, belief)
+                        || has_just_restarted(world, before.member, belief.from_ns));
                 let excluded = is_taken_over
                     || [before.member, belief.member].iter().any(|member| {
                         has_timing_fault(
@@ -150,6 +152,17 @@ fn was_disconnected(world: &World<'_>, member: u32, successor: &Leadership) -> b
         (has_an_end(&injection.members) && world.record.breaks(injection, &Guarantee::C11B.assumed(Heartbeats)))
             || injection.severed.iter().any(|(from, to)| ends.contains(from) && ends.contains(to))
     })
+}
+
+/// Returns whether a member came back so recently that the others may still consider it down. They cannot tell whether
+/// its former or its new process holds the Lease.
+fn has_just_restarted(world: &World<'_>, member: u32, now_ns: Ns) -> bool {
+    let mut changes = world.record.observations.iter().rev().filter_map(|observation| match *observation {
+        Observation::Process { at_ns, member: of, up } if of == member && at_ns <= now_ns => Some((at_ns, up)),
+        _ => None,
+    });
+    let has_started = changes.next().is_some_and(|(at_ns, up)| up && now_ns - at_ns <= RECONNECTION_NS);
+    has_started && changes.next().is_some()
 }
 
 /// Returns whether a fault kept a member from noticing its loss of leadership in this interval.
@@ -293,6 +306,21 @@ mod tests {
         let mut brief = overlap();
         brief.inject(Kind::PartitionOne, 45, 52).severed = vec![(0, 2)];
         brief.passes(check, Guarantee::C11B, 2);
+    }
+
+    #[test]
+    fn a_server_that_has_just_restarted_may_lose_its_lease_early() {
+        let restarted = |member, up_s| {
+            let mut history = overlap();
+            for (at_s, up) in [(35, false), (up_s, true)] {
+                let at_ns = crate::history_builder::seconds(at_s);
+                history.record.observations.push(Observation::Process { at_ns, member, up });
+            }
+            history
+        };
+        restarted(0, 47).passes(check, Guarantee::C11B, 2);
+        restarted(0, 46).flags(check, "member 2 became leader");
+        restarted(2, 47).flags(check, "member 2 became leader");
     }
 
     #[test]
