@@ -22,6 +22,7 @@
 
 use crate::backend::{self, Change};
 use crate::fs::{Entry, Kind, Metadata, Usage, file_system};
+use crate::ownership::Ownership;
 use bytes::Bytes;
 use std::any::Any;
 use std::ffi::OsString;
@@ -33,7 +34,11 @@ use std::sync::Arc;
 ///
 /// Every method fails with `InvalidInput` for a path that is absolute or contains `..`.
 #[derive(Clone)]
-pub struct Folder(Arc<dyn backend::Folder>);
+pub struct Folder {
+    handle: Arc<dyn backend::Folder>,
+    /// The path at which it was opened.
+    path: Arc<str>,
+}
 
 /// A handle that refers to the same file or directory even if it is renamed or replaced.
 pub struct Held {
@@ -71,7 +76,7 @@ impl Folder {
     /// # Errors
     /// `NotFound`, `NotADirectory`, and others of the file system.
     pub async fn open(path: &str) -> io::Result<Folder> {
-        file_system(path)?.open_folder(path).await.map(Folder)
+        Ok(Folder { handle: file_system(path)?.open_folder(path).await?, path: path.into() })
     }
 
     /// Pins the file or directory `path` for mounting. With `create`, creates missing directories with that mode.
@@ -80,7 +85,7 @@ impl Folder {
     /// `CrossesDevices` if `path` or a link in it leads outside, and others of the file system.
     pub async fn hold(&self, path: impl AsRef<Path>, create: Option<u32>) -> io::Result<Held> {
         let path = confine(path.as_ref()).map_err(|error| io::Error::new(ErrorKind::CrossesDevices, error))?;
-        self.0.hold(path, create).await
+        self.handle.hold(path, create).await
     }
 
     /// Returns the metadata of `path`.
@@ -88,7 +93,7 @@ impl Folder {
     /// # Errors
     /// Those of the file system.
     pub async fn metadata(&self, path: impl AsRef<Path>) -> io::Result<Metadata> {
-        self.0.metadata(confine(path.as_ref())?).await
+        self.handle.metadata(confine(path.as_ref())?).await
     }
 
     /// Returns the entries of the directory `path`, sorted by name.
@@ -96,7 +101,7 @@ impl Folder {
     /// # Errors
     /// `FileTooLarge` for more than half a million, and others of the file system.
     pub async fn entries(&self, path: impl AsRef<Path>) -> io::Result<Vec<Entry<OsString>>> {
-        let mut entries = self.0.entries(confine(path.as_ref())?).await?;
+        let mut entries = self.handle.entries(confine(path.as_ref())?).await?;
         entries.sort();
         Ok(entries)
     }
@@ -106,7 +111,7 @@ impl Folder {
     /// # Errors
     /// `InvalidInput` for pipes, sockets and devices, and others of the file system.
     pub async fn read_at(&self, path: impl AsRef<Path>, offset: u64, limit: usize) -> io::Result<(Vec<u8>, Metadata)> {
-        self.0.read_at(confine(path.as_ref())?, offset, limit).await
+        self.handle.read_at(confine(path.as_ref())?, offset, limit).await
     }
 
     /// Returns the target of the symbolic link `path`.
@@ -114,7 +119,7 @@ impl Folder {
     /// # Errors
     /// `InvalidInput` if it is not a link, and others of the file system.
     pub async fn read_link(&self, path: impl AsRef<Path>) -> io::Result<PathBuf> {
-        self.0.read_link(confine(path.as_ref())?).await
+        self.handle.read_link(confine(path.as_ref())?).await
     }
 
     /// Returns the disk usage of the file or tree `path`. Hard links share the bytes of their file.
@@ -122,7 +127,7 @@ impl Folder {
     /// # Errors
     /// `InvalidFilename` for more than 65,536 nested directories, and others of the file system.
     pub async fn usage(&self, path: impl AsRef<Path>) -> io::Result<Usage> {
-        self.0.usage(confine(path.as_ref())?).await
+        self.handle.usage(confine(path.as_ref())?).await
     }
 
     /// Grants a group access to all files in the directory. The directory itself is changed last, to mark completion.
@@ -130,7 +135,7 @@ impl Folder {
     /// # Errors
     /// Those of [`Folder::usage`]. Some files may have changed then.
     pub async fn share(&self, sharing: Sharing) -> io::Result<()> {
-        self.0.share(sharing).await
+        self.handle.share(sharing).await
     }
 
     /// Creates the directory `path`.
@@ -190,6 +195,25 @@ impl Folder {
         self.change(path.as_ref(), Change::RemoveDirAll).await
     }
 
+    /// Removes the directory `path` with its contents, however deep, if `ownership` proves at this moment that this
+    /// folder is the caller's. A missing `path` counts as removed. This is the only recursive deletion.
+    ///
+    /// # Errors
+    /// Those of [`Ownership::prove`]. `ResourceBusy` for the folder itself, or if something is mounted at `path` or
+    /// below. Others of the file system. A part may then have been removed.
+    pub async fn remove_tree(&self, path: impl AsRef<Path>, ownership: &Ownership) -> io::Result<()> {
+        let path = path.as_ref();
+        let removed = async {
+            self.metadata(path).await?;
+            ownership.prove(&self.path).await?;
+            self.change(path, Change::RemoveDirAll).await
+        };
+        match removed.await {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            other => other,
+        }
+    }
+
     /// Sets the owner and group of `path`.
     ///
     /// # Errors
@@ -207,7 +231,7 @@ impl Folder {
     }
 
     async fn change(&self, path: &Path, change: Change) -> io::Result<()> {
-        self.0.change(confine(path)?, change).await
+        self.handle.change(confine(path)?, change).await
     }
 }
 

@@ -171,6 +171,38 @@ pub async fn read_link(path: &str) -> io::Result<String> {
     file_system(path)?.read_link(path).await
 }
 
+/// Returns `path` as the kernel names it, for example among its mounts: without symbolic links, `.` and `..`. Unlike
+/// `realpath`, keeps the names at its end that do not exist yet.
+///
+/// # Errors
+/// ELOOP after 40 links, as on Linux, and others of the file system.
+pub async fn resolve(path: &str) -> io::Result<String> {
+    const MAX_LINKS: u32 = 40;
+    absolute(path)?;
+    let names = |path: &str| path.rsplit('/').map(str::to_owned).collect::<Vec<_>>();
+    let (mut resolved, mut rest, mut links) = (String::new(), names(path), 0);
+    while let Some(name) = rest.pop() {
+        let next = format!("{resolved}/{name}");
+        match name.as_str() {
+            "" | "." => {}
+            ".." => resolved.truncate(resolved.rfind('/').unwrap_or(0)),
+            _ => match read_link(&next).await {
+                Ok(_) if links == MAX_LINKS => return Err(rustix::io::Errno::LOOP.into()),
+                Ok(target) => {
+                    links += 1;
+                    if target.starts_with('/') {
+                        resolved.clear();
+                    }
+                    rest.extend(names(&target));
+                }
+                Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::NotFound) => resolved = next,
+                Err(error) => return Err(error),
+            },
+        }
+    }
+    Ok(if resolved.is_empty() { "/".to_owned() } else { resolved })
+}
+
 /// Renames the file, directory or link `from` to `to`, replacing a file or an empty directory of that name.
 ///
 /// # Errors

@@ -27,6 +27,7 @@ pub mod knobs;
 mod live;
 pub mod log;
 pub mod net;
+pub mod ownership;
 pub mod process;
 pub mod random;
 mod real;
