@@ -1,6 +1,7 @@
 //! Programs that the node agent starts: a container runtime, and helper commands whose output it reads.
 
 mod daemon;
+mod inheritance;
 mod real;
 mod run;
 mod stat;
@@ -52,7 +53,7 @@ pub struct Program {
     pub name: String,
     /// Arguments, without the program's name.
     pub arguments: Vec<String>,
-    /// Environment variables, in addition to those of this process.
+    /// Environment variables, in addition to the few that every child gets from this process, such as `PATH`.
     pub environment: BTreeMap<String, String>,
     /// Working directory; that of this process if empty.
     pub folder: String,

@@ -1,6 +1,6 @@
 //! Finds programs, and runs them to completion.
 
-use super::{Exit, Output, Program};
+use super::{Exit, Output, Program, inheritance};
 use crate::blocking;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, OpenOptions};
@@ -41,6 +41,7 @@ pub(super) fn command(program: &Program) -> io::Result<Command> {
     } else {
         Command::new(path)
     };
+    inheritance::restrict(&mut command)?;
     command.args(&program.arguments).envs(&program.environment);
     if !program.folder.is_empty() {
         command.current_dir(&program.folder);

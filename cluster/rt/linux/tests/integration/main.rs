@@ -1,5 +1,6 @@
 //! Tests of the real kernel.
 
+mod children;
 mod kernel;
 mod links;
 mod namespaces;
