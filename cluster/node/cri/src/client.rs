@@ -38,6 +38,8 @@ pub struct CriConfig {
     pub socket: String,
     /// Pod network to set up for the runtime. If `None`, the host's own configuration is used.
     pub network: Option<PodNetwork>,
+    /// The node's name, if others may use the runtime too. Their sandboxes and containers are then never listed.
+    pub node: Option<String>,
     /// Time to wait for a runtime that does not respond yet.
     pub connect_timeout: Duration,
 }
@@ -45,7 +47,7 @@ pub struct CriConfig {
 impl CriConfig {
     /// Returns the configuration for a runtime that the host has set up.
     pub fn new(socket: &str) -> Self {
-        Self { socket: socket.to_owned(), network: None, connect_timeout: Duration::from_secs(30) }
+        Self { socket: socket.to_owned(), network: None, node: None, connect_timeout: Duration::from_secs(30) }
     }
 }
 
@@ -66,6 +68,7 @@ pub struct Cri {
 pub(crate) struct CriState {
     pub(crate) client: Client,
     pub(crate) network: Option<PodNetwork>,
+    pub(crate) node: Option<String>,
     pub(crate) cgroups: Arc<dyn Cgroups>,
     pub(crate) processes: Arc<dyn Processes>,
     pub(crate) changes: Changes,
@@ -108,6 +111,7 @@ impl Cri {
             let shared = Arc::new(CriState {
                 client: Client::new("the container runtime", &config.socket).with_metadata(NAMESPACE),
                 network: config.network,
+                node: config.node,
                 cgroups: linux.cgroups.clone(),
                 processes: linux.processes.clone(),
                 changes: Changes::default(),

@@ -185,11 +185,11 @@ mod tests {
             let file = format!("{run}/seaworthy/last_reserved_ip.0");
             fs::create_dir_all(&format!("{run}/seaworthy"), 0o755).await.unwrap();
             fs::write(&file, "10.244.0.7", 0o600).await.unwrap();
-            for _ in 0..2 {
+            for boot in 0..2 {
                 keep_last_address(&run, &kept).await.unwrap();
                 keep_last_address(&run, &kept).await.unwrap();
                 assert_eq!(fs::read(&file, 100).await.unwrap(), b"10.244.0.7");
-                fs::remove_dir_all(&run).await.unwrap();
+                fs::rename(&run, &format!("{run}-{boot}")).await.unwrap();
             }
         });
     }

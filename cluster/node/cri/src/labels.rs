@@ -17,6 +17,8 @@ const GRACE_PERIOD: &str = "io.kubernetes.pod.terminationGracePeriod";
 const PORTS: &str = "io.kubernetes.container.ports";
 /// Path of the pod's cgroup, which outlives the cgroups of its containers.
 pub(crate) const CGROUP_PARENT: &str = "seaworthy/cgroup-parent";
+/// Annotation with the node that has created an object in a runtime that others may use.
+const NODE: &str = "seaworthy/node";
 
 /// Annotation that runc applies to the container's systemd scope. Without it, a shutdown or reboot waits 90 s for a
 /// program that ignores SIGTERM, as a sandbox's does.
@@ -50,6 +52,21 @@ fn of_pod(pod: &PodId) -> Pairs {
 pub(crate) fn pod_of(labels: &Pairs) -> Option<PodId> {
     let label = |name: &str| labels.get(name).cloned();
     Some(PodId { uid: label(POD_UID)?, namespace: label(POD_NAMESPACE)?, name: label(POD_NAME)? })
+}
+
+/// Marks an object as that of `node`.
+pub(crate) fn sign(annotations: &mut Pairs, node: Option<&str>) {
+    annotations.extend(node.map(|node| (NODE.to_owned(), node.to_owned())));
+}
+
+/// Returns whether an object belongs to `node`. Without a node, the runtime has no other users.
+pub(crate) fn is_own(annotations: &Pairs, node: Option<&str>) -> bool {
+    match (node, annotations.get(NODE)) {
+        (None, _) => true,
+        (Some(node), Some(owner)) => node == owner,
+        // Earlier releases set only this annotation, which the kubelet does not.
+        (Some(_), None) => annotations.contains_key(SYSTEMD_STOP_TIMEOUT),
+    }
 }
 
 /// Returns a sandbox's annotations: the pod's own annotations and the stop timeout for systemd.
@@ -100,6 +117,16 @@ fn hash(config: &ContainerConfig) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_owns_what_it_or_an_earlier_release_has_created() {
+        let of_kubelet = Pairs::from([("kubernetes.io/config.source".to_owned(), "api".to_owned())]);
+        let earlier = sandbox_annotations(&SandboxConfig::default());
+        let mut signed = earlier.clone();
+        sign(&mut signed, Some("n1"));
+        let owns = |node| [&of_kubelet, &earlier, &signed].map(|annotations| is_own(annotations, Some(node)));
+        assert_eq!(["n1", "n2"].map(owns), [[false, true, true], [false, true, false]]);
+    }
 
     #[test]
     fn the_hash_of_a_container_never_changes() {

@@ -44,10 +44,11 @@ impl CriState {
         };
         let (sandboxes, containers) = tokio::try_join!(sandboxes, containers)?;
         let mut listing = Listing::default();
-        for it in sandboxes.items {
+        let is_own = |annotations: &Pairs| labels::is_own(annotations, self.node.as_deref());
+        for it in sandboxes.items.into_iter().filter(|it| is_own(&it.annotations)) {
             listing.sandboxes.extend(self.sandbox(it).await?);
         }
-        for it in containers.containers {
+        for it in containers.containers.into_iter().filter(|it| is_own(&it.annotations)) {
             listing.containers.extend(self.container(it).await?);
         }
         listing.sandboxes.sort_by(|a, b| a.id.cmp(&b.id));

@@ -76,10 +76,10 @@ impl ContainerRuntime for Cri {
 
     fn run_sandbox<'a>(&'a self, config: &'a SandboxConfig) -> BoxFuture<'a, Result<String, RuntimeError>> {
         Box::pin(async move {
-            let request = proto::RunPodSandboxRequest {
-                config: Some(request::sandbox(config)),
-                runtime_handler: config.handler.clone(),
-            };
+            let mut sandbox = request::sandbox(config);
+            labels::sign(&mut sandbox.annotations, self.shared.node.as_deref());
+            let request =
+                proto::RunPodSandboxRequest { config: Some(sandbox), runtime_handler: config.handler.clone() };
             // Twice the limit, as in upstream, because the runtime may have to pull an image and to wait for the
             // network.
             self.shared.call::<_, String>("RunPodSandbox", &request, 2 * CALL_TIMEOUT, Subject::Other).await
@@ -107,9 +107,11 @@ impl ContainerRuntime for Cri {
         sandbox: &'a SandboxConfig,
     ) -> BoxFuture<'a, Result<String, RuntimeError>> {
         Box::pin(async move {
+            let mut container = request::container(config, sandbox);
+            labels::sign(&mut container.annotations, self.shared.node.as_deref());
             let request = proto::CreateContainerRequest {
                 pod_sandbox_id: config.sandbox_id.clone(),
-                config: Some(request::container(config, sandbox)),
+                config: Some(container),
                 sandbox_config: Some(request::sandbox(sandbox)),
             };
             self.shared.call::<_, String>("CreateContainer", &request, CALL_TIMEOUT, Subject::Other).await

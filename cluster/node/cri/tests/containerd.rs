@@ -5,6 +5,7 @@ mod common;
 
 use common::{BUSYBOX, Registry, TestNode};
 use cri::containerd::{self, ContainerdConfig};
+use cri::{Cri, CriConfig};
 use futures::FutureExt;
 use futures::future::join_all;
 use kubelet::ContainerRuntime;
@@ -501,7 +502,7 @@ fn a_container_that_its_runtime_lost_track_of_is_stopped_gracefully() {
             sleep(Duration::from_millis(10)).await;
         }
         // A containerd that cannot write a container's log reports the container's state as unknown.
-        rt::fs::remove_dir_all(&sandbox.log_directory).await.unwrap();
+        std::fs::remove_dir_all(&sandbox.log_directory).unwrap();
         rt::fs::write(&sandbox.log_directory, "in the way", 0o600).await.unwrap();
         node.linux.processes.signal(process(&node.config), Signal::Kill).await.unwrap();
         let ended = async {
@@ -640,6 +641,24 @@ fn nodes_on_one_machine_do_not_see_each_other() {
         assert_ne!(mine.sandboxes[0].id, theirs.sandboxes[0].id);
         assert_ne!(mine.sandboxes[0].ips, theirs.sandboxes[0].ips);
         assert!(one.cri.list(None).await.unwrap().sandboxes[0].ready);
+    });
+}
+
+#[test]
+#[ignore = "needs root and containerd"]
+fn nodes_that_share_a_runtime_do_not_see_each_other() {
+    on_node("shared", async |node| {
+        let open = async |name: &str| {
+            let config = CriConfig { node: Some(name.to_owned()), ..CriConfig::new(&node.config.socket()) };
+            Cri::open(config, &node.linux).await.unwrap()
+        };
+        let (one, other, sandbox) = (open("one").await, open("other").await, node.sandbox("a"));
+        let id = one.run_sandbox(&sandbox).await.unwrap();
+        one.create_container(&node.shell(&sandbox, &id, "main", "true").await, &sandbox).await.unwrap();
+        for (cri, count) in [(one, 1), (other, 0)] {
+            let listing = cri.list(None).await.unwrap();
+            assert_eq!((listing.sandboxes.len(), listing.containers.len()), (count, count));
+        }
     });
 }
 

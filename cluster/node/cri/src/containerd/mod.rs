@@ -54,6 +54,8 @@ use std::time::Duration;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Size limit of a configuration file. containerd's defaults take 10 KB.
 const CONFIG_BYTES: usize = 1 << 20;
+/// File with the settings of one registry.
+const HOSTS: &str = "hosts.toml";
 /// This directory exists if the machine was booted with systemd.
 const SYSTEMD: &str = "/run/systemd/system";
 /// Directory of the sockets. A socket's path can have at most 107 bytes, which a path in a data directory easily
@@ -215,7 +217,7 @@ async fn run(config: &ContainerdConfig, linux: &Linux, restart: bool) -> Result<
     {
         tracing::warn!(%error, "cannot keep the last pod address; after a reboot, addresses are used again at once");
     }
-    let connection = CriConfig { socket: config.socket(), network, connect_timeout: START_TIMEOUT };
+    let connection = CriConfig { socket: config.socket(), network, node: None, connect_timeout: START_TIMEOUT };
     let architecture = linux.machine.facts().await.map(|facts| facts.architecture).unwrap_or_default();
     let opening = async {
         let silent = |OpenError::Silent(error)| StartError::Containerd(format!("{error} (see {})", keeper.log()));
@@ -270,16 +272,8 @@ async fn write(config: &ContainerdConfig, facts: &Facts, linux: &Linux) -> Resul
         fs::metadata(file).await.map_err(io(file))?;
     }
     let text = configuration(config, facts, linux).await?;
-    // containerd reads these files at each pull, so remove those of registries that are no longer configured.
     let registries = config::registries_dir(&config.dir);
-    match fs::remove_dir_all(&registries).await {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(&registries)(error)),
-        _ => {}
-    }
-    for (name, text) in config::registries(&config.registries) {
-        let dir = format!("{registries}/{name}");
-        files::replace(&dir, "hosts.toml", &text).await.map_err(io(&dir))?;
-    }
+    write_registries(&registries, &config.registries).await.map_err(io(&registries))?;
     let path = process::config_path(&config.dir);
     let before = fs::read(&path, CONFIG_BYTES).await.unwrap_or_default();
     if before == text.as_bytes() {
@@ -287,6 +281,27 @@ async fn write(config: &ContainerdConfig, facts: &Facts, linux: &Linux) -> Resul
     }
     files::replace(&config.dir, process::CONFIG, &text).await.map_err(io(&path))?;
     Ok(true)
+}
+
+/// Writes the files of registries. containerd reads them at each pull, so those of other registries are removed.
+async fn write_registries(dir: &str, registries: &Registries) -> io::Result<()> {
+    let mut written = Vec::new();
+    for (name, text) in config::registries(registries) {
+        files::replace(&format!("{dir}/{name}"), HOSTS, &text).await?;
+        written.push(name.to_string());
+    }
+    let found = match fs::read_dir(dir).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        found => found?,
+    };
+    for other in found.iter().filter(|entry| entry.kind == fs::Kind::Dir && !written.contains(&entry.name)) {
+        match fs::remove_file(&format!("{dir}/{}/{HOSTS}", other.name)).await {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            // It stays if it has files of others.
+            Ok(()) | Err(_) => drop(fs::remove_dir(&format!("{dir}/{}", other.name)).await),
+        }
+    }
+    Ok(())
 }
 
 /// Returns containerd's configuration with the administrator's additions, in their format.
@@ -322,6 +337,22 @@ fn io(path: &str) -> impl FnOnce(io::Error) -> StartError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_files_of_former_registries_are_removed() {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = temp.path().to_str().unwrap();
+        let mirrors = ["a", "b", "c"].map(|name| (name.to_owned(), "https://mirror".to_owned()));
+        let first = |count: usize| Registries { mirrors: mirrors[..count].to_vec(), ..Registries::default() };
+        rt::task::block_on(async {
+            write_registries(dir, &first(3)).await.unwrap();
+            files::replace(&format!("{dir}/b"), "ca.crt", "").await.unwrap();
+            write_registries(dir, &first(1)).await.unwrap();
+            for (path, exists) in [("a/hosts.toml", true), ("b/hosts.toml", false), ("b/ca.crt", true), ("c", false)] {
+                assert_eq!(fs::metadata(&format!("{dir}/{path}")).await.is_ok(), exists, "{path}");
+            }
+        });
+    }
 
     #[test]
     fn the_run_directory_never_changes() {

@@ -249,6 +249,8 @@ pub(crate) struct Container {
     pub(crate) state: i32,
     #[prost(btree_map = "string, string", tag = "8")]
     pub(crate) labels: Pairs,
+    #[prost(btree_map = "string, string", tag = "9")]
+    pub(crate) annotations: Pairs,
 }
 
 /// Like [`ListContainersResponse`], with only the fields that a comparison of listings needs.

@@ -238,6 +238,8 @@ pub(crate) struct PodSandbox {
     pub(crate) state: i32,
     #[prost(btree_map = "string, string", tag = "5")]
     pub(crate) labels: Pairs,
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub(crate) annotations: Pairs,
 }
 
 /// Like [`ListPodSandboxResponse`], with only the fields that a comparison of listings needs.

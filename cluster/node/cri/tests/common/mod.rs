@@ -60,7 +60,7 @@ impl TestNode {
     pub async fn end(self) {
         let TestNode { cri, config, linux, .. } = self;
         containerd::end(cri, &config, &linux).await.unwrap();
-        rt::fs::remove_dir_all(&config.dir).await.unwrap();
+        std::fs::remove_dir_all(&config.dir).unwrap();
     }
 
     /// Returns the image [`BUSYBOX`].
