@@ -21,15 +21,22 @@ use linux::Linux;
 use podnet::PodNetworkConfig;
 use podnet::check::{CheckConfig, Finding, Port, Trial};
 use proxy::{Changed, HostNetwork, Nftables, Tables};
+use rt::disk::{Dir, DirLock};
+use rt::folder::Folder;
 use rt::net::TcpStream;
+use rt::ownership::Ownership;
 use rt::task::BoxFuture;
 use rt::time::timeout;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-/// Directory of the temporary containerd.
-const DIR: &str = "/run/seaworthy/check";
+/// Directory of the run directories of nodes.
+const PARENT: &str = "/run/seaworthy";
+/// Name of the temporary containerd's directory in there, and the text of its mark.
+const NAME: &str = "check";
+/// File that marks that directory.
+const MARK: &str = "seaworthy-check";
 /// nftables table for the test rules.
 const TABLE: &str = "seaworthy-check";
 /// A closed port in the sandbox. A refused connection shows that the sandbox was reached.
@@ -81,13 +88,30 @@ pub fn check_machine(runtime: &RuntimeConfig, ip: Option<IpAddr>) -> BoxFuture<'
 
 /// Starts a pod's sandbox, connects to it, and removes everything.
 async fn check_sandbox(runtime: &RuntimeConfig, linux: &Linux) -> Result<(), String> {
-    let config = ContainerdConfig { cluster_cidrs: vec![runtime.pods.to_string()], ..ContainerdConfig::new(DIR) };
+    let dir = format!("{PARENT}/{NAME}");
+    let config = ContainerdConfig { cluster_cidrs: vec![runtime.pods.to_string()], ..ContainerdConfig::new(&dir) };
     let failed = |error: &dyn std::fmt::Display| format!("cannot run a pod on this machine: {error}");
+    let _lock = claim(&dir).await.map_err(|error| failed(&error))?;
     let cri = containerd::start(&config, linux).await.map_err(|error| failed(&error))?;
     let tried = try_sandbox(runtime, linux, &cri).await;
     let ended = containerd::end(cri, &config, linux).await.map_err(|error| failed(&error));
-    let removed = rt::fs::remove_dir_all(DIR).await.map_err(|error| failed(&error));
-    tried.and(ended.map(drop)).and(removed)
+    let ownership = Ownership::new(&format!("{dir}/{MARK}"), NAME, &[PARENT]);
+    let removed = async { Folder::open(PARENT).await?.remove_tree(NAME, &ownership).await };
+    tried.and(ended.map(drop)).and(removed.await.map_err(|error| failed(&error)))
+}
+
+/// Takes the directory of the temporary containerd, if it is new or an interrupted check has left it.
+async fn claim(dir: &str) -> io::Result<DirLock> {
+    rt::fs::create_dir_all(dir, 0o711).await?;
+    let lock = Dir::open(PARENT).await?.lock("check.lock").await.map_err(|error| match error.kind() {
+        ErrorKind::WouldBlock => io::Error::other("another check is running; wait for it"),
+        _ => error,
+    })?;
+    let entries = rt::fs::read_dir(dir).await?;
+    if !entries.is_empty() && entries.iter().all(|entry| entry.name != MARK) {
+        return Err(io::Error::other(format!("{dir} holds other files; move it away")));
+    }
+    rt::fs::write(&format!("{dir}/{MARK}"), NAME, 0o600).await.map(|()| lock)
 }
 
 async fn try_sandbox(runtime: &RuntimeConfig, linux: &Linux, cri: &Cri) -> Result<(), String> {

@@ -39,7 +39,7 @@ pub(super) async fn remove(run_dir: &str, mounts: &dyn Mounts) -> io::Result<()>
         Ok(true) => mounts.unmount(Path::new(&dir), true).await?,
         Ok(false) => {}
     }
-    fs::remove_dir_all(&dir).await
+    fs::remove_dir(&dir).await
 }
 
 /// Returns the journals of a component in the directory, if the node has one.
