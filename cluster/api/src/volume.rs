@@ -1,5 +1,7 @@
 //! The relations between pods, claims and PersistentVolumes, on which controllers, the scheduler and nodes must agree.
 
+pub mod directory;
+
 use crate::core::v1::{ObjectReference, PersistentVolume, PersistentVolumeClaim, Pod, Volume};
 use crate::matching::NodeRequirement;
 use crate::storage::v1::StorageClass;
@@ -28,26 +30,13 @@ pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
 /// The built-in provisioner, whose volumes are directories of a node.
 ///
-/// A node may not watch volumes. To have one deleted, the controller sets the Node's annotation `DRIVER/volume` to
-/// [`DELETE`](local_path::DELETE), and the agent responds with [`DELETED`](local_path::DELETED).
+/// To point a node to a volume that has an [order](directory), the controller sets the Node's annotation
+/// `DRIVER/volume` to [`DELETE`](local_path::DELETE). The agent responds with [`DELETED`](local_path::DELETED).
 pub mod local_path {
     /// Name of the provisioner, and of the driver in its volumes.
     pub const DRIVER: &str = "local-path.seaworthy.dev";
     pub const DELETE: &str = "delete";
     pub const DELETED: &str = "deleted";
-
-    /// Returns the key of the annotation about a volume.
-    pub fn annotation(volume: &str) -> String {
-        format!("{DRIVER}/{volume}")
-    }
-
-    /// Returns the volume that an annotation is about.
-    pub fn volume_of(annotation: &str) -> Option<&str> {
-        annotation
-            .strip_prefix(DRIVER)?
-            .strip_prefix('/')
-            .filter(|name| crate::names::dns1123_subdomain(name).is_empty())
-    }
 }
 
 /// Returns the name of the claim behind a volume of a pod.

@@ -3,7 +3,7 @@
 //! ```text
 //! n1 ◀─ Pod ◀─┬─ Secret, ConfigMap, ServiceAccount, ResourceClaim
 //!             └─ PersistentVolumeClaim ◀─ PersistentVolume ◀─ Secret
-//! n1 ◀─ VolumeAttachment, ResourceSlice
+//! n1 ◀─ VolumeAttachment, ResourceSlice, PersistentVolume whose data n1 is to delete
 //! ```
 //!
 //! The contents of a node's writes are checked at admission, which sees the objects.
@@ -74,7 +74,7 @@ pub struct NodeGraph {
     volumes: BTreeMap<String, Volume>,
     /// Names of the PersistentVolumes that name a Secret.
     volumes_of_secrets: BTreeMap<Object, BTreeSet<String>>,
-    /// Nodes that VolumeAttachments and ResourceSlices name.
+    /// Nodes that VolumeAttachments, ResourceSlices and the orders of PersistentVolumes name.
     belonging: BTreeMap<Object, String>,
 }
 
@@ -165,6 +165,10 @@ impl NodeGraph {
                 _ => Err("can only get/update/patch this type"),
             },
             ("", "persistentvolumeclaims") => gets().map(|()| Some("persistentvolumeclaims")),
+            // Admission allows only the annotation with the state of a built-in volume.
+            ("", "persistentvolumes") if (asked.verb, asked.subresource) == ("patch", "") => {
+                Ok(Some("persistentvolumes"))
+            }
             ("", "persistentvolumes") => gets().map(|()| Some("persistentvolumes")),
             ("resource.k8s.io", "resourceclaims") => gets().map(|()| Some("resourceclaims")),
             ("storage.k8s.io", "volumeattachments") => gets().map(|()| Some("volumeattachments")),
@@ -206,7 +210,7 @@ impl NodeGraph {
         }
         let by_volume = |name: &str| self.volumes.get(name).is_some_and(|volume| self.reaches(node, &volume.claim));
         match object.resource {
-            "persistentvolumes" => by_volume(&object.name),
+            "persistentvolumes" if by_volume(&object.name) => true,
             "secrets" => {
                 self.volumes_of_secrets.get(object).is_some_and(|volumes| volumes.iter().any(|name| by_volume(name)))
             }
@@ -345,6 +349,21 @@ mod tests {
             "get volumeattachments.storage.k8s.io /va2",
             expect!["no: no relationship found between node 'n1' and this object"],
         );
+    }
+
+    #[test]
+    fn a_node_reads_and_patches_the_volumes_that_it_uses_or_is_to_delete() {
+        let mut graph = graph();
+        graph.set_belonging(Object::new("persistentvolumes", "", "v2"), Some("n1".to_owned()));
+        graph.set_belonging(Object::new("persistentvolumes", "", "v3"), Some("n2".to_owned()));
+        for allowed in ["patch persistentvolumes /v1", "get persistentvolumes /v2", "patch persistentvolumes /v2"] {
+            check(&graph, allowed, expect!["yes"]);
+        }
+        let unrelated = expect!["no: no relationship found between node 'n1' and this object"];
+        check(&graph, "patch persistentvolumes /v3", unrelated);
+        for refused in ["delete persistentvolumes /v2", "patch persistentvolumes/status /v2"] {
+            check(&graph, refused, expect!["no: can only get individual resources of this type"]);
+        }
     }
 
     #[test]

@@ -30,6 +30,7 @@ mod reserve;
 mod runtime_class;
 mod service_account;
 mod upgrade;
+mod volume_data;
 
 pub use node_restriction::check_token;
 pub use service_account::with_namespace;
@@ -96,6 +97,7 @@ pub fn validate(
     escalation::check(request, change)?;
     owner_references::check(request, change)?;
     claim_resize::check(request, change, txn)?;
+    volume_data::check(request, change)?;
     certificates::check(request, change)?;
     external_ips::check(request, change)?;
     // Last, as upstream, so that a write that is refused anyway does not wait for others that use the same quotas.

@@ -10,6 +10,7 @@ use api::authentication::v1::BoundObjectReference;
 use api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod, Volume};
 use api::resource::Subresource;
 use api::storage::v1::CSIDriver;
+use api::volume::directory::{self, Place, State};
 use api::{Status, resource};
 use rbac::{User, node_name};
 use serde_json::{Map, Value};
@@ -53,6 +54,7 @@ pub fn check(request: &AdmissionRequest<'_>, change: Change<'_>) -> Result<(), S
             ("", "Pod") => check_pod(request, node, change)?,
             ("", "Node") => check_node(node, &target.name, change)?,
             ("", "PersistentVolumeClaim") => check_claim(node, target.subresource, change)?,
+            ("", "PersistentVolume") => check_volume(node, target.subresource, change)?,
             ("coordination.k8s.io", "Lease") if target.namespace != LEASES => {
                 Err(format!("can only access leases in the {LEASES:?} system namespace"))
             }
@@ -210,6 +212,23 @@ fn check_claim(node: &str, subresource: Option<Subresource>, Change { old, new }
     };
     let why = "is not allowed to update fields other than status.quantity and status.conditions";
     Ok(if rest(old)? == rest(new)? { Ok(()) } else { Err(format!("node {node:?} {why}")) })
+}
+
+/// Lets a node record that it has created the directory of a volume, or that it follows its order to erase it.
+fn check_volume(node: &str, subresource: Option<Subresource>, Change { old, new }: Change<'_>) -> Checked {
+    let refused = || Ok(Err(format!("node {node:?} may only advance the annotation {}", directory::STATE)));
+    let (None, Some(old), Some(new)) = (subresource, old, new) else { return refused() };
+    let (mut old, mut new): (PersistentVolume, PersistentVolume) = (old.parse()?, new.parse()?);
+    let advances = match State::of(&new) {
+        Some(State::Created) => Place::of(&old).is_some() && State::of(&old) != Some(State::Deleting),
+        Some(State::Deleting) => directory::may_erase(&old, node),
+        Some(State::New) | None => false,
+    };
+    for volume in [&mut old, &mut new] {
+        volume.metadata.annotations.get_or_insert_default().remove(directory::STATE);
+        (volume.metadata.managed_fields, volume.metadata.resource_version) = (None, None);
+    }
+    if advances && old == new { Ok(Ok(())) } else { refused() }
 }
 
 fn check_slice(node: &str, Change { old, new }: Change<'_>) -> Checked {

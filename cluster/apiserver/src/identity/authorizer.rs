@@ -219,6 +219,8 @@ fn apply_pod(state: &mut State, (namespace, name): NamespacedName<'_>, stored: O
 fn apply_volume(state: &mut State, (_, name): NamespacedName<'_>, stored: Option<&Stored>) -> Result<(), Status> {
     let volume = stored.map(Stored::parse::<PersistentVolume>).transpose()?;
     state.nodes.set_volume(name, volume.as_ref().and_then(references::of_volume));
+    let ordered = volume.as_ref().and_then(api::volume::directory::ordered_node);
+    state.nodes.set_belonging(Object::new("persistentvolumes", "", name), ordered.map(str::to_owned));
     Ok(())
 }
 

@@ -30,6 +30,7 @@ mod strategies;
 mod tokens;
 mod usage;
 mod versions;
+mod volumes;
 mod watches;
 mod webhooks;
 mod yaml;

@@ -18,6 +18,7 @@ mod registry;
 #[path = "../kubectl/session.rs"]
 mod session;
 mod settings;
+mod volumes;
 
 use cluster::Cluster;
 use needs::processes::until;

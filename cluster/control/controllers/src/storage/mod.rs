@@ -10,6 +10,7 @@
 
 pub mod attach;
 pub mod claims;
+mod directories;
 pub mod ephemeral;
 mod local_path;
 mod nfs;

@@ -3,6 +3,7 @@ use crate::fake::Fake;
 use api::Time;
 use api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim as Claim, Pod};
 use api::storage::v1::StorageClass;
+use api::volume::directory::{ORDER, STATE};
 use api::volume::{DEFAULT_CLASS, SELECTED_NODE, local_path};
 use client::Caches;
 use serde_json::{Value, json};
@@ -96,13 +97,60 @@ fn a_volume_that_is_deleted_halfway_through_its_binding_stays() {
 
 #[test]
 fn a_provisioned_volume_is_deleted_after_its_data() {
-    let (mut fake, request) = (provisioned(&json!({})), local_path::annotation("pvc-a"));
+    let (mut fake, request) = (provisioned(&json!({})), format!("{}/pvc-a", local_path::DRIVER));
     fake.patch::<Claim>("a", &deletion(&fake));
     assert_eq!(settle(&mut fake), "pvc-a:Released");
     assert_eq!(fake.read::<Node>("n1")["metadata"]["annotations"][&request], local_path::DELETE);
     fake.patch::<Node>("n1", &json!({"metadata": {"annotations": {&request: local_path::DELETED}}}));
     assert_eq!(settle(&mut fake), "");
     assert!(fake.read::<Node>("n1")["metadata"]["annotations"][&request].is_null());
+}
+
+#[test]
+fn a_rescue_withdraws_the_order_and_voids_its_answer() {
+    let request = format!("{}/pvc-a", local_path::DRIVER);
+    let asked = |fake: &Fake| fake.read::<Node>("n1")["metadata"]["annotations"][&request].take();
+    let order = |fake: &Fake| fake.read::<PersistentVolume>("pvc-a")["metadata"]["annotations"][ORDER].take();
+    let answer = json!({"metadata": {"annotations": {&request: local_path::DELETED}}});
+    let policy = |policy: &str| json!({"spec": {"persistentVolumeReclaimPolicy": policy}});
+    let mut fake = provisioned(&json!({}));
+    fake.patch::<Claim>("a", &deletion(&fake));
+    settle(&mut fake);
+    assert_eq!((asked(&fake), order(&fake)), (json!(local_path::DELETE), json!("n1/a")));
+
+    fake.patch::<Node>("n1", &answer);
+    let late = fake.plan::<PersistentVolume>(&mut { volumes::ROW }, "pvc-a");
+    fake.patch::<PersistentVolume>("pvc-a", &policy("Retain"));
+    assert!(fake.perform(&late).is_err());
+    assert_eq!(settle(&mut fake), "pvc-a:Released");
+    assert_eq!((asked(&fake), order(&fake)), (Value::Null, Value::Null));
+
+    fake.patch::<Node>("n1", &answer);
+    fake.patch::<PersistentVolume>("pvc-a", &policy("Delete"));
+    assert_eq!((settle(&mut fake), asked(&fake)), ("pvc-a:Released".to_owned(), json!(local_path::DELETE)));
+}
+
+#[test]
+fn a_volume_without_a_state_counts_as_created_once_its_first_pod_has_started_or_left() {
+    let state = |fake: &mut Fake| {
+        settle(fake);
+        fake.read::<PersistentVolume>("pvc-a")["metadata"]["annotations"][STATE].take()
+    };
+    let forget = json!({"metadata": {"annotations": {STATE: null}}});
+    let mut fake = provisioned(&json!({}));
+    assert_eq!(state(&mut fake), "new");
+    fake.patch::<PersistentVolume>("pvc-a", &forget);
+    assert_eq!(state(&mut fake), "created");
+
+    let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "a"}}]);
+    let spec = json!({"nodeName": "n1", "volumes": volumes, "containers": [{"name": "c", "image": "v1"}]});
+    fake.create::<Pod>("p", json!({"spec": spec}));
+    fake.patch::<PersistentVolume>("pvc-a", &forget);
+    assert_eq!(state(&mut fake), Value::Null);
+    let started =
+        json!({"name": "c", "containerID": "x://1", "image": "", "imageID": "", "ready": true, "restartCount": 0});
+    fake.patch::<Pod>("p", &json!({"status": {"containerStatuses": [started]}}));
+    assert_eq!(state(&mut fake), "created");
 }
 
 #[test]

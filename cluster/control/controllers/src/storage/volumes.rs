@@ -1,10 +1,11 @@
 //! Keeps the phase of volumes, reclaims those whose claim is gone, and keeps a deleted volume while it is bound.
 
-use super::{BOUND_BY_CONTROLLER, PROVISIONED_BY, local_path, nfs};
+use super::{BOUND_BY_CONTROLLER, PROVISIONED_BY, directories, local_path, nfs};
 use crate::fields::{has_finalizer, set_finalizer};
 use crate::lag;
-use api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim as Claim};
+use api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim as Claim, Pod};
 use api::object::seconds;
+use api::volume::directory::{self, Place};
 use api::volume::{self, VOLUME_PROTECTION, claim_ref};
 use api::{ObjectExt, Timestamp};
 use client::{By, Caches, Key, Now, Plan, Row, Watch, Write};
@@ -21,6 +22,12 @@ fn watches() -> Vec<Watch> {
                 .filter(|it| volume::is_reserved_for(it, claim));
             reserved.map(|volume| Key::of(&**volume)).collect()
         }),
+        Watch::map::<Pod>(|caches, pod| {
+            let claims: Vec<_> = volume::claims_of(pod).map(|(_, name)| name).collect();
+            let volumes =
+                claims.iter().flat_map(|it| caches.related::<PersistentVolume>(By::Claim(pod.namespace(), it)));
+            volumes.filter(|it| directories::lacks_state(it)).map(|volume| Key::of(&**volume)).collect()
+        }),
         Watch::map::<Node>(|_, node| {
             let keys = node.annotations().keys().filter_map(|key| key.split_once('/'));
             let own = keys.filter(|(prefix, _)| [volume::local_path::DRIVER, volume::NFS_PROVISIONER].contains(prefix));
@@ -31,10 +38,15 @@ fn watches() -> Vec<Watch> {
 
 fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
     let Some(volume) = caches.get::<PersistentVolume>("", &key.name).map(|volume| &**volume) else {
-        return local_path::forget(caches, &key.name);
+        return directories::forget(caches, &key.name);
     };
     if !volume.is_terminating() && !has_finalizer(volume, VOLUME_PROTECTION) {
         return Plan::write(set_finalizer(volume, VOLUME_PROTECTION, true));
+    }
+    let has_order = directory::ordered_node(volume).is_some_and(|node| directory::may_erase(volume, node));
+    let withdrawal = if has_order { None } else { directories::withdraw(caches, volume) };
+    if let Some(plan) = withdrawal.or_else(|| directories::adopt(caches, volume)) {
+        return plan;
     }
     let Some(reserved) = claim_ref(volume).filter(|reserved| reserved.uid.is_some()) else {
         return enter(volume, "Available", now.wall).unwrap_or_else(|| unprotect(volume));
@@ -79,14 +91,17 @@ fn unbind(volume: &PersistentVolume) -> Plan {
 
 fn reclaim(caches: &Caches, volume: &PersistentVolume, now: Timestamp) -> Plan {
     let policy = volume.spec.as_ref().and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref());
-    let (reason, message) = match (policy, volume.annotations().get(PROVISIONED_BY).map(String::as_str)) {
-        (Some("Delete"), Some(volume::local_path::DRIVER)) => {
+    let provisioner = volume.annotations().get(PROVISIONED_BY).map(String::as_str);
+    let is_external =
+        provisioner.is_some_and(|it| ![volume::local_path::DRIVER, volume::NFS_PROVISIONER].contains(&it));
+    let (reason, message) = match (policy, directories::provisioned(volume)) {
+        (Some("Delete"), Some(Place::Node)) => {
             return enter(volume, "Released", now).unwrap_or_else(|| local_path::delete(caches, volume));
         }
-        (Some("Delete"), Some(volume::NFS_PROVISIONER)) => {
+        (Some("Delete"), Some(Place::Export)) => {
             return enter(volume, "Released", now).unwrap_or_else(|| nfs::delete(caches, volume));
         }
-        (Some("Delete"), None) => {
+        (Some("Delete"), None) if !is_external => {
             ("VolumeFailedDelete", "no provisioner made this volume; delete it and its data by hand")
         }
         (Some("Recycle"), _) => {

@@ -3,6 +3,7 @@
 use super::effects::Tools;
 use crate::runtime::{Dns, Mount, Sandbox};
 use crate::translate::{HostNames, hosts, is_stub, node_hosts, resolver};
+use crate::upkeep::logs;
 use api::ObjectExt;
 use api::core::v1::{Container, Pod};
 use rt::folder::Folder;
@@ -56,7 +57,10 @@ pub(super) async fn has_swap_limits() -> bool {
 /// # Errors
 /// Any error of the file system.
 pub(super) async fn create_log_dir(folder: &str, container: &Container) -> io::Result<()> {
-    fs::create_dir_all(&format!("{folder}/{}", container.name), LOG_MODE).await
+    fs::create_dir_all(&format!("{folder}/{}", container.name), LOG_MODE).await?;
+    // The mark follows with the next cleanup if the disk is full now.
+    drop(fs::append(&format!("{folder}/{}", logs::MARK), "", FILE_MODE).await);
+    Ok(())
 }
 
 /// Creates the termination message file of a container. Returns `None` if the container has none, or mounts a volume at
@@ -91,8 +95,9 @@ pub(super) async fn mount_termination_message(
 /// Removes the termination messages and `/etc/hosts` of a pod without containers. After an error, they stay until the
 /// pod is deleted.
 pub(super) async fn remove(tools: &Tools, uid: &str) {
-    let Ok(folder) = Folder::open(&tools.config.folders.pod(uid)).await else { return };
-    drop(folder.remove_dir_all(TERMINATION_MESSAGES).await);
+    let folders = &tools.config.folders;
+    let Ok(folder) = Folder::open(&folders.pod(uid)).await else { return };
+    drop(folder.remove_tree(TERMINATION_MESSAGES, &folders.ownership(&tools.config.data_dir)).await);
     drop(folder.remove_file(POD_HOSTS).await);
 }
 

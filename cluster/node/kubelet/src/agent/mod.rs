@@ -47,7 +47,7 @@ use crate::probe::Report;
 use crate::runtime::ContainerRuntime;
 use crate::server::{self, Server};
 use crate::state_file::Persisted;
-use crate::volumes::{Volumes, claims};
+use crate::volumes::{Volumes, reclaim};
 use client::{Client, Following, Journals, Recorder};
 use effects::{Outcome, Tools};
 use last_known::LastKnown;
@@ -75,6 +75,13 @@ pub enum StartError {
     #[error("cannot read the node agent's records in {path}: {source}")]
     Records {
         /// The data directory.
+        path: String,
+        source: io::Error,
+    },
+    /// The directory for the files of pods cannot be claimed.
+    #[error("cannot keep the files of pods in {path}: {source}")]
+    Root {
+        /// The root directory.
         path: String,
         source: io::Error,
     },
@@ -137,6 +144,10 @@ impl Agent {
         runtime: Arc<dyn ContainerRuntime>,
     ) -> BoxFuture<'static, Result<Agent, StartError>> {
         Box::pin(async move {
+            if linux.is_some() {
+                let error = |source| StartError::Root { path: config.folders.root.clone(), source };
+                config.folders.claim(&config.data_dir).await.map_err(error)?;
+            }
             describe_machine(linux.as_ref(), &mut config).await.map_err(StartError::Machine)?;
             let listener = match config.listen {
                 Some(wanted) => server::listen(wanted).await,
@@ -179,7 +190,7 @@ impl Agent {
                     progress.clone(),
                 )
             };
-            let mut tasks = serve_volumes_and_devices(linux.as_ref(), &tools, &following);
+            let mut tasks = serve_volumes_and_devices(&tools, &following);
             tasks.extend([
                 rt::task::supervise("kubelet-status", writing),
                 rt::task::supervise("kubelet-node", beat),
@@ -300,9 +311,9 @@ async fn open_tools(
 }
 
 /// Starts the tasks that maintain volumes and devices between the steps of pods.
-fn serve_volumes_and_devices(linux: Option<&Linux>, tools: &Tools, following: &Following) -> Vec<AbortOnDrop<()>> {
-    let files = linux.map(|linux| (tools.config.folders.clone(), linux.clone()));
-    let mut tasks = vec![spawn("kubelet-reclaim", claims::reclaim(files, tools.client.clone(), following.clone()))];
+fn serve_volumes_and_devices(tools: &Tools, following: &Following) -> Vec<AbortOnDrop<()>> {
+    let reclaiming = reclaim(tools.volumes.clone(), tools.client.clone(), tools.recorder.clone(), following.clone());
+    let mut tasks = vec![spawn("kubelet-reclaim", reclaiming)];
     if let (Some(drivers), Some(mounter)) = (tools.config.drivers.clone(), tools.mounter.clone()) {
         tasks.push(spawn("kubelet-volume-limits", csi::refresh_limits(drivers.clone(), tools.client.clone())));
         tasks.push(spawn("kubelet-drivers", csi::announce(drivers, tools.client.clone(), following.clone())));

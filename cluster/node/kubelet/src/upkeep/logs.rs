@@ -11,6 +11,9 @@ use api::ObjectExt;
 use api::Timestamp;
 use api::core::v1::Pod;
 
+/// Empty file in the directory of a pod's logs, which shows that an agent may remove it. Other kubelets use the same
+/// parent directory.
+pub const MARK: &str = ".seaworthy";
 /// Suffix of a compressed log.
 const COMPRESSED: &str = ".gz";
 /// Suffix of a file that is being written.

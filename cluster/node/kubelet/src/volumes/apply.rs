@@ -11,6 +11,7 @@ use api::Timestamp;
 use linux::mounts::{Bind, Mounts, Propagation, Tmpfs};
 use rt::folder::Folder;
 use rt::fs::{self, Kind};
+use rt::ownership::Ownership;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
@@ -40,6 +41,7 @@ pub(crate) async fn set_up(
     plan: &Plan,
     folder: Option<&str>,
     now: Timestamp,
+    ownership: &Ownership,
 ) -> Result<(), String> {
     match (plan, folder) {
         (Plan::Image, _) => Ok(()),
@@ -50,7 +52,7 @@ pub(crate) async fn set_up(
         (Plan::Files { medium, payload }, Some(folder)) => {
             let written = async {
                 provide(mounts, folder, *medium, payload.group()).await?;
-                files::write(&Folder::open(folder).await?, payload, now).await
+                files::write(&Folder::open(folder).await?, payload, now, ownership).await
             };
             written.await.map_err(|error| error.to_string())
         }
@@ -83,7 +85,8 @@ async fn create_dir(path: &str, mode: u32, owner: Owner) -> io::Result<()> {
     let (parent, name) = split(path);
     fs::create_dir_all(parent, PARENT_MODE).await?;
     let (parent, new) = (Folder::open(parent).await?, format!("{name}~new"));
-    gone(parent.remove_dir_all(&new).await)?;
+    // An interrupted call leaves it empty.
+    gone(fs::remove_dir(&format!("{path}~new")).await)?;
     files::create_dir(&parent, &new, mode, owner).await?;
     parent.rename(&new, name).await
 }
@@ -118,7 +121,7 @@ pub(super) async fn check(host_path: &HostPath) -> Result<(), String> {
 }
 
 /// Returns the type of a path's target, through any symbolic links.
-async fn kind(path: &str) -> io::Result<Option<Kind>> {
+pub(super) async fn kind(path: &str) -> io::Result<Option<Kind>> {
     let mut path = path.trim_end_matches('/').to_owned();
     if path.is_empty() {
         return Ok(Some(Kind::Dir));
@@ -140,8 +143,11 @@ async fn kind(path: &str) -> io::Result<Option<Kind>> {
 
 /// Lists the mounts at a path or below, in the order in which they were made.
 async fn mounted(mounts: &dyn Mounts, top: &str) -> io::Result<Vec<PathBuf>> {
+    // The kernel's names have no links. `top` itself is not read, because a mount there may hang.
+    let (parent, name) = split(top);
+    let top = PathBuf::from(fs::resolve(parent).await?).join(name);
     let all = mounts.list().await?.into_iter().map(|mount| mount.target);
-    Ok(all.filter(|target| target.starts_with(top)).collect())
+    Ok(all.filter(|target| target.starts_with(&top)).collect())
 }
 
 /// Unmounts everything at a path or below that can be unmounted. Returns the first error.
@@ -184,19 +190,19 @@ pub(crate) async fn bind(mounts: &dyn Mounts, volume: &str, path: &str, target: 
 ///
 /// # Errors
 /// Fails if something is mounted in the directory, or with any other error of the file system.
-pub(crate) async fn remove_dir(path: &str) -> io::Result<()> {
+pub(crate) async fn remove_dir(path: &str, ownership: &Ownership) -> io::Result<()> {
     let (parent, name) = split(path);
-    gone(async { Folder::open(parent).await?.remove_dir_all(name).await }.await)
+    gone(async { Folder::open(parent).await?.remove_tree(name, ownership).await }.await)
 }
 
 /// Removes all volumes of a pod. Nothing is deleted through a mount: if one cannot be unmounted, that is an error.
 ///
 /// # Errors
 /// Any error of the file system. Some files may be gone then.
-pub(crate) async fn remove(mounts: &dyn Mounts, layout: &Layout) -> io::Result<()> {
+pub(crate) async fn remove(mounts: &dyn Mounts, layout: &Layout, ownership: &Ownership) -> io::Result<()> {
     unmount(mounts, &layout.pod).await?;
     for folder in [layout.sub_paths(), layout.volumes()] {
-        remove_dir(&folder).await?;
+        remove_dir(&folder, ownership).await?;
     }
     Ok(())
 }

@@ -2,30 +2,28 @@
 //!
 //! For data on the node, a pod's directory has only a symbolic link, so removing the pod's files cannot touch it.
 
-use super::apply::{self, PARENT_MODE, VOLUME_MODE};
+use super::apply::{self, PARENT_MODE};
+use super::directory::Directory;
+use super::files::gone;
 use super::kind::{Kind, Layout};
 use super::nfs::Export;
-use super::{Volumes, host_path};
-use crate::folders::Folders;
+use super::{ADOPTION_TIMEOUT, Volumes, host_path};
+use crate::folders::list;
 use crate::ownership;
 use crate::pod::volumes::{check_mode, is_read_only};
-use api::codec::Decode;
+use api::ObjectExt;
 use api::core::v1::{HostPathVolumeSource, Node, PersistentVolume, PersistentVolumeClaim, Pod, Volume};
-use api::volume::{self, NFS_PROVISIONER, PROVISIONED_BY, local_path};
-use api::{ObjectExt, ObjectMeta};
-use client::{Client, Following, Write};
-use linux::Linux;
+use api::volume;
+use api::volume::directory::Place;
 use rt::folder::Folder;
 use rt::fs;
+use rt::time::timeout;
 use std::io;
-use std::time::Duration;
+use std::path::Path;
 
-/// Pause before the deletion of a volume is tried again.
-const RETRY_DELAY: Duration = Duration::from_secs(5);
-
-/// Returns the directory of a volume of the built-in provisioner.
-fn directory(folders: &Folders, volume: &str) -> String {
-    format!("{}/local-path/{volume}", folders.root)
+/// Returns whether the target of a pod's link exists.
+pub(super) async fn leads_to_data(link: &str) -> Result<bool, String> {
+    Ok(apply::kind(link).await.map_err(|error| format!("{link}: {error}"))?.is_some())
 }
 
 async fn create_parent(path: &str) -> io::Result<()> {
@@ -35,8 +33,17 @@ async fn create_parent(path: &str) -> io::Result<()> {
 impl Volumes {
     /// Prepares the storage of a claim and makes `link` point to it if it is on the node. Idempotent.
     pub(super) async fn link_claim(&self, pod: &Pod, source: &Volume, link: &str) -> Result<(), String> {
-        if self.storage_path(pod, &source.name).await.is_some() {
-            return Ok(());
+        if let Some(path) = self.storage_path(pod, &source.name).await {
+            let is_mounted = self.csi_path(pod, &source.name).is_some() || path == self.nfs_folder(pod, &source.name);
+            if is_mounted {
+                return Ok(());
+            }
+            // The link outlasts a reboot, after which the disk with its target may be missing.
+            if leads_to_data(link).await? {
+                // A pod that has its data needs no server. The next set-up tries again.
+                drop(timeout(ADOPTION_TIMEOUT, self.confirm_directory(&path)).await);
+                return Ok(());
+            }
         }
         let bound = self.bound_volume(pod, source).await?;
         if api::csi::source(&bound).is_some() {
@@ -44,10 +51,11 @@ impl Volumes {
         }
         let is_block = check_mode(pod, source, &bound)?;
         if let Some(export) = bound.spec.as_ref().and_then(Export::of).filter(|_| !is_block) {
-            return self.mount_nfs(pod, source, &bound, &export).await.map_err(|error| error.to_string());
+            return self.mount_nfs(pod, source, &bound, &export).await;
         }
         let path = self.provide(&bound, is_block).await?;
         let failed = |error: io::Error| format!("{path}: {error}");
+        gone(fs::remove_file(link).await).map_err(failed)?;
         // As upstream, the files of a hostPath keep their owners.
         let is_owned = !is_read_only(source) && bound.spec.as_ref().is_some_and(|spec| spec.host_path.is_none());
         if let Some(group) = ownership::group(pod).filter(|_| is_owned && !is_block) {
@@ -57,9 +65,17 @@ impl Volumes {
         fs::symlink(&path, link).await.map_err(failed)
     }
 
+    /// Records that `path` exists, if it is the directory of a volume that a user or an earlier agent has left `new`.
+    async fn confirm_directory(&self, path: &str) -> Result<(), String> {
+        let Some(name) = path.strip_prefix(&Directory::local_path(&self.folders, "")) else { return Ok(()) };
+        let volume: PersistentVolume = self.client.get("", name).await.map_err(|error| error.to_string())?;
+        Directory::on_node(self, &volume).record_creation().await
+    }
+
     /// Applies a pod's fsGroup to a volume on the node. As upstream, skips a volume that another pod uses.
     async fn apply_group(&self, pod: &Pod, name: &str, path: &str, group: u32) -> io::Result<()> {
-        let (is_used, volume) = (self.is_linked(path).await?, Folder::open(path).await?);
+        // A problem with another pod's directory must not keep this pod from starting.
+        let (is_used, volume) = (self.is_linked(path).await.unwrap_or(false), Folder::open(path).await?);
         if !is_used {
             return ownership::set_group(&volume, group, ownership::policy(pod)).await;
         }
@@ -74,13 +90,13 @@ impl Volumes {
         Ok(())
     }
 
-    /// Returns whether any pod has a link to `path`. Reads the disk, because links outlast the agent.
-    async fn is_linked(&self, path: &str) -> io::Result<bool> {
-        for pod in super::list(&self.folders.pod("")).await? {
+    /// Returns whether any pod has a link to `path` or into it. Reads the disk, because links outlast the agent.
+    pub(super) async fn is_linked(&self, path: &str) -> io::Result<bool> {
+        let path = fs::resolve(path).await?;
+        for pod in list(&self.folders.pod("")).await?.into_iter().filter(|entry| entry.kind == fs::Kind::Dir) {
             let links = Layout::new(&self.folders, &pod.name).volume(Kind::Claim, "").unwrap_or_default();
-            // A problem with another pod's directory must not keep this pod from starting.
-            for link in fs::read_dir(&links).await.unwrap_or_default() {
-                if fs::read_link(&format!("{links}{}", link.name)).await.is_ok_and(|target| target == path) {
+            for link in list(&links).await? {
+                if Path::new(&fs::resolve(&format!("{links}{}", link.name)).await?).starts_with(&path) {
                     return Ok(true);
                 }
             }
@@ -105,13 +121,21 @@ impl Volumes {
         Layout::new(&self.folders, pod.uid()).volume(Kind::Nfs, volume).unwrap_or_default()
     }
 
-    async fn mount_nfs(&self, pod: &Pod, source: &Volume, bound: &PersistentVolume, export: &Export) -> io::Result<()> {
-        let folder = self.nfs_folder(pod, &source.name);
-        if bound.annotations().get(PROVISIONED_BY).is_some_and(|name| name == NFS_PROVISIONER) {
+    async fn mount_nfs(
+        &self,
+        pod: &Pod,
+        source: &Volume,
+        bound: &PersistentVolume,
+        export: &Export,
+    ) -> Result<(), String> {
+        let (folder, failed) = (self.nfs_folder(pod, &source.name), |error: io::Error| error.to_string());
+        if Place::of(bound) == Some(Place::Export) {
             // Not at the volume's own directory, where a mount that a crash has left would pass for the volume.
-            export.set_folder(&self.linux, &format!("{folder}~share"), bound.name(), true).await?;
+            let scratch = format!("{folder}~share");
+            let directory = Directory::in_export(self, bound, export, &scratch);
+            export.with_parent(&self.linux, &scratch, bound.name(), directory.provide()).await.map_err(failed)??;
         }
-        export.mount(&self.linux, &folder).await
+        export.mount(&self.linux, &folder).await.map_err(failed)
     }
 
     /// Returns the path at which a driver has mounted a volume of a pod.
@@ -156,12 +180,9 @@ impl Volumes {
         if is_block && spec.local.is_none() {
             return Err(format!("persistentvolume {:?} has volumeMode Block, which needs csi or local", volume.name()));
         }
-        if spec.csi.is_some_and(|csi| csi.driver == local_path::DRIVER) {
-            let path = directory(&self.folders, volume.name());
-            let failed = |error: io::Error| format!("{path}: {error}");
-            create_parent(&path).await.map_err(failed)?;
-            fs::create_dir_all(&path, VOLUME_MODE).await.map_err(failed)?;
-            return Ok(path);
+        if Place::of(volume) == Some(Place::Node) {
+            let directory = Directory::on_node(self, volume);
+            return directory.provide().await.map(|()| directory.path);
         }
         let type_ = Some(if is_block { "BlockDevice" } else { "Directory" }.to_owned());
         let local = spec.local.map(|local| HostPathVolumeSource { path: local.path, type_ });
@@ -175,73 +196,5 @@ impl Volumes {
         let planned = host_path::plan(local.or(spec.host_path).ok_or_else(unsupported)?)?;
         apply::check(&planned).await?;
         Ok(planned.path)
-    }
-}
-
-/// Deletes volumes of the built-in provisioners when the Node's annotations request it. Runs forever. A node without
-/// `files` has no data, and only confirms.
-pub(crate) async fn reclaim(files: Option<(Folders, Linux)>, client: Client, following: Following) {
-    let mut changes = following.subscribe_to(&[Node::resource()]);
-    loop {
-        changes.next().await;
-        while let Err(error) = delete_requested(files.as_ref(), &client, &following).await {
-            tracing::warn!(error, "cannot delete a released volume yet");
-            rt::time::sleep(RETRY_DELAY).await;
-        }
-    }
-}
-
-async fn delete_requested(
-    files: Option<&(Folders, Linux)>,
-    client: &Client,
-    following: &Following,
-) -> Result<(), String> {
-    let Some(node) = following.caches().all::<Node>().next().cloned() else { return Ok(()) };
-    let mut result = Ok(());
-    for (key, state) in node.annotations() {
-        let Some(request) = Deletion::parse(key, state) else { continue };
-        if let Some((folders, linux)) = files
-            && let Err(error) = request.perform(folders, linux).await
-        {
-            result = Err(format!("{key}: {error}"));
-            continue;
-        }
-        let answer = ObjectMeta {
-            annotations: Some([(key.clone(), local_path::DELETED.to_owned())].into()),
-            ..ObjectMeta::default()
-        };
-        client
-            .perform(&Write::patch_metadata(Node::resource(), &node.metadata, &answer))
-            .await
-            .map_err(|error| error.to_string())?;
-    }
-    result
-}
-
-/// A request to delete the volume of this name.
-enum Deletion<'a> {
-    Local(&'a str),
-    Nfs(&'a str, Export),
-}
-
-impl<'a> Deletion<'a> {
-    /// Reads an annotation of the Node.
-    fn parse(key: &'a str, value: &str) -> Option<Self> {
-        if let Some(volume) = local_path::volume_of(key) {
-            return (value == local_path::DELETE).then_some(Self::Local(volume));
-        }
-        let volume = key.strip_prefix(NFS_PROVISIONER)?.strip_prefix('/').filter(|name| name.starts_with("pvc-"))?;
-        Some(Self::Nfs(volume, Export::of(&Decode::from_json(value.as_bytes()).ok()?)?))
-    }
-
-    async fn perform(&self, folders: &Folders, linux: &Linux) -> io::Result<()> {
-        match self {
-            Self::Local(volume) => apply::remove_dir(&directory(folders, volume)).await,
-            Self::Nfs(volume, export) => {
-                export
-                    .set_folder(linux, &format!("{}/plugins/{NFS_PROVISIONER}/{volume}", folders.root), volume, false)
-                    .await
-            }
-        }
     }
 }

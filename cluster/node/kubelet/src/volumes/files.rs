@@ -5,14 +5,15 @@ use super::update::{DATA, VolumeChange, VolumeContent, update};
 use api::Timestamp;
 use rt::folder::Folder;
 use rt::fs::Kind;
+use rt::ownership::Ownership;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 /// Updates a volume's files to those of a payload.
-pub(super) async fn write(volume: &Folder, payload: &Payload, now: Timestamp) -> io::Result<()> {
+pub(super) async fn write(volume: &Folder, payload: &Payload, now: Timestamp, ownership: &Ownership) -> io::Result<()> {
     for change in update(&read_content(volume, payload).await?, payload, now) {
-        apply_change(volume, change).await?;
+        apply_change(volume, change, ownership).await?;
     }
     Ok(())
 }
@@ -58,7 +59,7 @@ async fn files(volume: &Folder, top: &Path, payload: &Payload) -> io::Result<BTr
     Ok(files)
 }
 
-async fn apply_change(volume: &Folder, change: VolumeChange) -> io::Result<()> {
+async fn apply_change(volume: &Folder, change: VolumeChange, ownership: &Ownership) -> io::Result<()> {
     match change {
         VolumeChange::CreateDir { path, mode, owner } => create_dir(volume, &path, mode, owner).await,
         VolumeChange::Write { path, file } => {
@@ -71,7 +72,7 @@ async fn apply_change(volume: &Folder, change: VolumeChange) -> io::Result<()> {
         }
         VolumeChange::Rename { from, to } => volume.rename(from, to).await,
         VolumeChange::RemoveLink(path) => gone(volume.remove_file(path).await),
-        VolumeChange::RemoveDir(path) => gone(volume.remove_dir_all(path).await),
+        VolumeChange::RemoveDir(path) => volume.remove_tree(path, ownership).await,
     }
 }
 

@@ -8,8 +8,8 @@
 //!
 //! - `kind` defines the supported volumes and their directories. Those of CSI drivers are left to [`crate::csi`].
 //! - `plan`, `payload`, `host_path`, `update` and `mounts` decide; they are pure.
-//! - `apply`, `claims`, `files`, `nfs`, `sources` and `tokens` do the I/O. They use paths only for the
-//!   agent's own directories, and an [`rt::folder::Folder`] for what is inside a volume.
+//! - `apply`, `claims`, `directory`, `files`, `nfs`, `reclaim`, `sources` and `tokens` do the I/O. They use paths only
+//!   for the agent's own directories, and an [`rt::folder::Folder`] for what is inside a volume.
 //!
 //! One task updates the files that come from objects of the API. It sleeps while no pod has such volumes.
 //!
@@ -19,7 +19,8 @@
 //! at a time for each pod (`secrets_reach_no_disk`).
 
 mod apply;
-pub(crate) mod claims;
+mod claims;
+mod directory;
 mod files;
 mod host_path;
 mod kind;
@@ -27,6 +28,7 @@ mod mounts;
 mod nfs;
 mod payload;
 mod plan;
+mod reclaim;
 mod refresh;
 mod sources;
 mod statistics;
@@ -35,11 +37,12 @@ mod tests;
 mod tokens;
 mod update;
 
+pub(crate) use reclaim::reclaim;
 pub(crate) use statistics::ClaimUsage;
 
 use crate::config::AgentConfig;
 use crate::csi::{self, Mounter};
-use crate::folders::Folders;
+use crate::folders::{Folders, list};
 use crate::pod::volumes::{all, is_read_only, used};
 use crate::runtime::{Device, Mount};
 use crate::translate::Addresses;
@@ -55,6 +58,7 @@ use mark::sometimes;
 use plan::{Found, Missing, Reference};
 use rt::folder::Folder;
 use rt::fs;
+use rt::ownership::Ownership;
 use rt::task::BoxFuture;
 use rt::time::{Instant, sleep, timeout};
 use sources::Round;
@@ -77,6 +81,7 @@ pub(crate) struct Volumes {
     node_name: String,
     node: plan::Node,
     folders: Folders,
+    ownership: Ownership,
     linux: Linux,
     mounter: Option<Arc<Mounter>>,
     tokens: Tokens,
@@ -103,24 +108,31 @@ struct PodVolumes {
 }
 
 /// Removes the files of all pods on a node, after their containers have terminated: volumes, logs and all else on disk.
+/// `owner` is the directory of the agent.
 ///
 /// # Errors
-/// Fails if something is still in use, or with any error of the file system. The files of other pods are gone then.
-pub fn remove_pods<'a>(folders: &'a Folders, mounts: &'a dyn Mounts) -> BoxFuture<'a, io::Result<()>> {
+/// Fails if the directories are not that agent's, if something is still in use, or with any error of the file system.
+/// The files of other pods are gone then.
+pub fn remove_pods<'a>(folders: &'a Folders, owner: &'a str, mounts: &'a dyn Mounts) -> BoxFuture<'a, io::Result<()>> {
     Box::pin(async move {
+        let ownership = &folders.ownership(owner);
+        ownership.prove(&folders.root).await?;
         let (pods, mut result) = (list(&folders.pod("")).await?, Ok(()));
         for pod in &pods {
             let layout = Layout::new(folders, &pod.name);
             let removed = async {
-                apply::remove(mounts, &layout).await?;
-                apply::remove_dir(&layout.pod).await
+                apply::remove(mounts, &layout, ownership).await?;
+                apply::remove_dir(&layout.pod, ownership).await
             };
             result = result.and(removed.await);
         }
         result = result.and(apply::unmount(mounts, &csi::staging_root(folders)).await);
         for logs in list(&folders.pod_logs).await? {
-            if logs::uid_of(&logs.name).is_some_and(|uid| pods.iter().any(|pod| pod.name == uid)) {
-                result = result.and(apply::remove_dir(&format!("{}/{}", folders.pod_logs, logs.name)).await);
+            let path = format!("{}/{}", folders.pod_logs, logs.name);
+            if logs::uid_of(&logs.name).is_some_and(|uid| pods.iter().any(|pod| pod.name == uid))
+                || fs::metadata(&format!("{path}/{}", logs::MARK)).await.is_ok()
+            {
+                result = result.and(apply::remove_dir(&path, ownership).await);
             }
         }
         for link in list(&folders.container_logs).await? {
@@ -132,14 +144,6 @@ pub fn remove_pods<'a>(folders: &'a Folders, mounts: &'a dyn Mounts) -> BoxFutur
         }
         result
     })
-}
-
-/// Returns the entries of one of the agent's own directories, which may not exist yet.
-async fn list(folder: &str) -> io::Result<Vec<fs::Entry>> {
-    match fs::read_dir(folder).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        other => other,
-    }
 }
 
 impl Volumes {
@@ -159,6 +163,7 @@ impl Volumes {
             node_name: config.node.clone(),
             node: plan::Node { limits: config.limits(), addresses },
             folders: config.folders.clone(),
+            ownership: config.folders.ownership(&config.data_dir),
             linux: linux.clone(),
             mounter,
             pods: Mutex::default(),
@@ -232,7 +237,9 @@ impl Volumes {
                 (Ok(plan::Plan::Nfs(export)), Some(folder)) => {
                     export.mount(&self.linux, folder).await.map_err(|error| error.to_string())
                 }
-                (Ok(plan), folder) => apply::set_up(&*self.linux.mounts, &plan, folder, client::clock::wall()).await,
+                (Ok(plan), folder) => {
+                    apply::set_up(&*self.linux.mounts, &plan, folder, client::clock::wall(), &self.ownership).await
+                }
                 (Err(why), _) => Err(why),
             };
             self.record_mount(pod, volume, written.is_ok(), began.elapsed());
@@ -273,6 +280,7 @@ impl Volumes {
             let mut mount = planned.mount;
             let missing = || format!("volume {:?} is not mounted", planned.volume);
             if matches!(planned.kind, Kind::Claim | Kind::Csi) {
+                self.relink_if_broken(pod, &planned.volume).await?;
                 mount.host_path = self.storage_path(pod, &planned.volume).await.ok_or_else(missing)?;
             } else if planned.kind == Kind::Image {
                 mount.image = Some(images.get(&planned.volume).ok_or_else(missing)?.clone());
@@ -295,6 +303,19 @@ impl Volumes {
             mounts.push(mount);
         }
         Ok(mounts)
+    }
+
+    /// Sets up a claim again if its data has vanished under a running pod. A runtime would create an empty directory.
+    async fn relink_if_broken(&self, pod: &Pod, name: &str) -> Result<(), String> {
+        let link = Layout::new(&self.folders, pod.uid()).volume(Kind::Claim, name).unwrap_or_default();
+        if self.csi_path(pod, name).is_some()
+            || fs::read_link(&link).await.is_err()
+            || claims::leads_to_data(&link).await?
+        {
+            return Ok(());
+        }
+        let volumes = all(pod).filter(|volume| volume.name == name).collect();
+        self.write(pod, volumes, &Found::new()).await.pop().map_or(Ok(()), |(_, why)| Err(why))
     }
 
     /// Returns the block devices that a container gets from its pod's volumes, which must be set up.
@@ -340,7 +361,7 @@ impl Volumes {
             apply::unmount(&*self.linux.mounts, &layout.sub_paths()).await.map_err(|error| error.to_string())?;
             mounter.release(uid).await?;
         }
-        apply::remove(&*self.linux.mounts, &layout).await.map_err(|error| error.to_string())?;
+        apply::remove(&*self.linux.mounts, &layout, &self.ownership).await.map_err(|error| error.to_string())?;
         self.lock().remove(uid);
         self.tokens.forget(uid);
         Ok(())
@@ -361,7 +382,7 @@ impl Volumes {
         let folder = Layout::new(&self.folders, &uid).pod;
         loop {
             let removed = match self.remove(&uid).await {
-                Ok(()) => apply::remove_dir(&folder).await.map_err(|error| error.to_string()),
+                Ok(()) => apply::remove_dir(&folder, &self.ownership).await.map_err(|error| error.to_string()),
                 Err(error) => Err(error),
             };
             let Err(error) = removed else { return };

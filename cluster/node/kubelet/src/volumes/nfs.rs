@@ -1,7 +1,6 @@
-//! Mounts NFS exports with the node's `mount` program, and creates and deletes the directories of the built-in NFS
-//! provisioner.
+//! Mounts NFS exports with the node's `mount` program.
 
-use super::apply::{self, PARENT_MODE, VOLUME_MODE};
+use super::apply::PARENT_MODE;
 use api::core::v1::{NFSVolumeSource, PersistentVolumeSpec};
 use linux::Linux;
 use linux::processes::Program;
@@ -25,18 +24,27 @@ impl Export {
         Some(Self { source: spec.nfs.clone()?, options: spec.mount_options.clone().unwrap_or_default() })
     }
 
+    /// Returns the export as `mount` names it.
+    pub(super) fn name(&self) -> String {
+        let NFSVolumeSource { server, path, .. } = &self.source;
+        if server.parse::<std::net::Ipv6Addr>().is_ok() {
+            format!("[{server}]:{path}")
+        } else {
+            format!("{server}:{path}")
+        }
+    }
+
     /// Returns the arguments of `mount`.
     fn arguments(&self, target: &str) -> Vec<String> {
-        let NFSVolumeSource { server, path, read_only } = &self.source;
-        let server = if server.parse::<std::net::Ipv6Addr>().is_ok() { format!("[{server}]") } else { server.clone() };
-        let options = self.options.iter().map(String::as_str).chain((*read_only == Some(true)).then_some("ro"));
+        let options =
+            self.options.iter().map(String::as_str).chain((self.source.read_only == Some(true)).then_some("ro"));
         let options = options.collect::<Vec<_>>().join(",");
         let mut arguments = vec!["-t".to_owned(), "nfs".to_owned()];
         if !options.is_empty() {
             arguments.extend(["-o".to_owned(), options]);
         }
         // A user chooses the server's name, which must not be taken for an option.
-        arguments.extend(["--".to_owned(), format!("{server}:{path}"), target.to_owned()]);
+        arguments.extend(["--".to_owned(), self.name(), target.to_owned()]);
         arguments
     }
 
@@ -66,16 +74,19 @@ impl Export {
         Some(Self { source, options: self.options.clone() })
     }
 
-    /// Creates the directory of a provisioned volume, or deletes it with its data. Mounts its parent at `scratch`
-    /// meanwhile.
-    pub(super) async fn set_folder(&self, linux: &Linux, scratch: &str, volume: &str, exists: bool) -> io::Result<()> {
+    /// Runs `work` while the parent of a provisioned volume is mounted at `scratch`.
+    pub(super) async fn with_parent<T>(
+        &self,
+        linux: &Linux,
+        scratch: &str,
+        volume: &str,
+        work: impl Future<Output = T>,
+    ) -> io::Result<T> {
         let foreign = || io::Error::other(format!("{} is not the directory of {volume}", self.source.path));
         self.parent(volume).ok_or_else(foreign)?.mount(linux, scratch).await?;
-        let folder = format!("{scratch}/{volume}");
-        let done =
-            if exists { fs::create_dir_all(&folder, VOLUME_MODE).await } else { apply::remove_dir(&folder).await };
+        let done = work.await;
         linux.mounts.unmount(scratch.as_ref(), false).await?;
-        fs::remove_dir(scratch).await.and(done)
+        fs::remove_dir(scratch).await.map(|()| done)
     }
 }
 

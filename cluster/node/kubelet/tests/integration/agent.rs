@@ -539,6 +539,7 @@ fn a_new_node_waits_a_while_for_its_limit_of_volumes_to_be_known() {
     with_configured_node(None, configure, 1, |scene| async move {
         let is_node_ready =
             |scene: &Scene| scene.api.get::<Node>("nodes", "n1").is_some_and(|it| api::is_node_ready(&it));
+        scene.api.refuse_patches();
         sleep(s(20)).await;
         assert!(!is_node_ready(&scene));
         scene.until("the node is ready", s(30), |scene| is_node_ready(scene).then_some(())).await;

@@ -1,7 +1,7 @@
 //! A world for tests of the node agent: an API server in memory, a node, and a host on which the test runs.
 //!
-//! The API server supports create, get, list, watch, update, status updates and graceful deletion of all objects, and
-//! keeps resource versions. It does nothing else.
+//! The API server supports create, get, list, watch, update, status updates, merge patches and graceful deletion of all
+//! objects, and keeps resource versions. It does nothing else.
 
 use api::core::v1::{Container, ContainerPort, EnvVar, HTTPGetAction, Node, NodeSpec, Pod, PodSpec, Probe};
 use api::{IntOrString, ObjectMeta};
@@ -45,6 +45,7 @@ struct Objects {
     tokens: u32,
     /// True if requests for tokens find no service account.
     lacks_account: bool,
+    refuses_patches: bool,
     /// Number of deletions that will still be refused, as if they had lost to other writes.
     lost_deletions: u32,
 }
@@ -59,7 +60,7 @@ impl Api {
     }
 
     pub fn get<T: DeserializeOwned>(&self, plural: &str, name: &str) -> Option<T> {
-        let namespace = if plural == "nodes" { "" } else { "default" };
+        let namespace = if matches!(plural, "nodes" | "persistentvolumes") { "" } else { "default" };
         let namespace = if plural == "leases" { "kube-node-lease" } else { namespace };
         let found = self.lock().all.get(&(plural.to_owned(), namespace.to_owned(), name.to_owned())).cloned()?;
         Some(serde_json::from_value(found).unwrap())
@@ -117,6 +118,10 @@ impl Api {
     /// Refuses tokens from now on, as for a service account that was deleted.
     pub fn delete_service_account(&self) {
         self.lock().lacks_account = true;
+    }
+
+    pub fn refuse_patches(&self) {
+        self.lock().refuses_patches = true;
     }
 
     /// Removes a pod at once.
@@ -222,6 +227,14 @@ impl Api {
                 let mut merged = if subresource == "status" { found } else { new.clone() };
                 merged["status"] = new["status"].clone();
                 (200, objects.put(key, merged))
+            }
+            ("PATCH", Some(mut found)) if subresource.is_empty() && !objects.refuses_patches => {
+                let (patch, version) = (sent(), found["metadata"]["resourceVersion"].clone());
+                if ![&version, &Value::Null].contains(&&patch["metadata"]["resourceVersion"]) {
+                    return failure(409, "Conflict");
+                }
+                api::patch::merge(&mut found, patch);
+                (200, objects.put(key, found))
             }
             ("DELETE", Some(found)) => {
                 let uid = sent()["preconditions"]["uid"].clone();

@@ -328,10 +328,13 @@ fn logs_are_linked_rotated_and_removed() {
         let target = link.clone();
         let target = scene.world.spawn_on(scene.node, "test", async move { fs::read_link(&target).await });
         assert_eq!(target.await.unwrap().unwrap(), log);
+        let foreign = "/var/log/pods/default_a_of-another-kubelet";
+        scene.world.spawn_on(scene.node, "test", fs::create_dir(foreign, 0o755)).await.unwrap().unwrap();
         scene.api.delete_pod("a", 1);
         scene.gone("a", s(20)).await;
         sleep(s(130)).await;
         let left = scene.world.spawn_on(scene.node, "test", async move {
+            fs::remove_dir(foreign).await.unwrap();
             (fs::read_dir("/var/log/pods").await.unwrap(), fs::read_dir("/var/log/containers").await.unwrap())
         });
         assert_eq!(left.await.unwrap(), (Vec::new(), Vec::new()));

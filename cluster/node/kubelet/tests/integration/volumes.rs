@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use simulator::kernel::{Config, Kernel};
 use std::future::Future;
 
-fn check<Fut: Future<Output = ()> + Send + 'static>(scene: fn(Scene, Kernel) -> Fut) {
+pub fn check<Fut: Future<Output = ()> + Send + 'static>(scene: fn(Scene, Kernel) -> Fut) {
     for seed in 1..=4 {
         let facts = Facts { cores: 2, memory_bytes: 4 << 30, pids_max: 1000, ..Facts::default() };
         let kernel = Kernel::new(Config { facts, ..Config::default() });
@@ -20,7 +20,7 @@ fn check<Fut: Future<Output = ()> + Send + 'static>(scene: fn(Scene, Kernel) -> 
 }
 
 /// Returns a pod whose container mounts one volume.
-fn pod(name: &str, volume: Value) -> Pod {
+pub fn pod(name: &str, volume: Value) -> Pod {
     let mut pod = web(name, "hollow/web:1", "Always", &[]);
     let volume: Volume = serde_json::from_value(volume).unwrap();
     let spec = pod.spec.as_mut().unwrap();
@@ -241,7 +241,7 @@ fn a_mount_that_stays_busy_blocks_no_other_pod() {
         let busy = kernel.mounted().remove(0);
         kernel.set_busy(&busy, true);
         let mounts = kernel.agent().mounts;
-        let remove = async move { kubelet::remove_pods(&kubelet::Folders::default(), &*mounts).await.is_err() };
+        let remove = async move { kubelet::remove_pods(&kubelet::Folders::default(), "data", &*mounts).await.is_err() };
         assert!(scene.world.spawn_on(scene.node, "reset", remove).await.unwrap());
         assert_eq!(kernel.mounted(), [busy]);
     });

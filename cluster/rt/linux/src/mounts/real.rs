@@ -56,7 +56,8 @@ impl Mounts for Real {
                 return Ok(found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT));
             }
             // Linux before 5.8 does not report this attribute.
-            Ok(list()?.iter().any(|mount| mount.target == Path::new(&target)))
+            let target = std::fs::canonicalize(&target)?;
+            Ok(list()?.iter().any(|mount| mount.target == target))
         })
     }
 

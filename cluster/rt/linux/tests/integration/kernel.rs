@@ -11,6 +11,7 @@ use linux::mounts::{Bind, Propagation, Tmpfs};
 use linux::network::Setting;
 use linux::processes::{Program, Signal};
 use rt::folder::{Folder, Sharing};
+use rt::ownership::Ownership;
 use rt::task::block_on;
 
 const TMPFS: Tmpfs = Tmpfs { size_bytes: Some(1 << 20), mode: 0o2770, gid: 7 };
@@ -55,15 +56,17 @@ fn mount_options_apply_and_trees_with_mounts_are_not_removed() {
             assert_eq!(kind(std::fs::write("/mnt/pod/volume/f", "2")), Some(ErrorKind::ReadOnlyFilesystem));
             std::fs::write("/mnt/data/f", "2").unwrap();
             // The data of a volume that is still mounted must survive.
-            assert_eq!(kind(rt::fs::remove_dir_all("/mnt/pod").await), Some(ErrorKind::ResourceBusy));
-            assert_eq!(kind(rt::fs::remove_dir_all("/mnt/pod/volume").await), Some(ErrorKind::ResourceBusy));
+            std::fs::write("/mnt/owner", "test").unwrap();
+            let (top, own) = (Folder::open("/mnt").await.unwrap(), Ownership::new("/mnt/owner", "test", &["/mnt"]));
+            assert_eq!(kind(top.remove_tree("pod", &own).await), Some(ErrorKind::ResourceBusy));
+            assert_eq!(kind(top.remove_tree("pod/volume", &own).await), Some(ErrorKind::ResourceBusy));
             assert_eq!(std::fs::read("/mnt/data/f").unwrap(), b"2");
             let pod = Folder::open("/mnt/pod").await.unwrap();
             pod.share(Sharing { gid: 7, dir_bits: 0o2770, file_bits: 0o660 }).await.unwrap();
             assert_eq!(sh("stat -c %g /mnt/pod /mnt/data /mnt/data/f"), "7\n0\n0\n");
             assert_eq!(pod.usage("").await.unwrap().inodes, 2);
             mounts.unmount("/mnt/pod/volume".as_ref(), false).await.unwrap();
-            rt::fs::remove_dir_all("/mnt/pod").await.unwrap();
+            top.remove_tree("pod", &own).await.unwrap();
         });
     });
 }

@@ -198,6 +198,7 @@ impl Agent {
             if config.runtime.is_real() {
                 // Kernel object names are derived from this path, and it is passed to the gateway.
                 config.data_dir = rt::process::absolute(&config.data_dir).map_err(RuntimeError::Machine)?;
+                config.data_dir = claim::known_path(&config.data_dir).await.map_err(RuntimeError::Machine)?;
             }
             let base = Base::open(config).await?;
             let jobs = base.servers.failures().jobs().clone();
@@ -250,35 +251,36 @@ impl Base {
         let reserves = config.runtime.is_real() && reserve::by_default(&config.data_dir).await.map_err(unusable)?;
         let services = config.runtime.services;
         let api_server = (services.at(1).to_string(), API_PORT);
-        let runtime: Arc<dyn ContainerRuntime> = match config.runtime.open(&config.data_dir, config.ip).await? {
-            Some(Opened { runtime, cgroup_driver, capacity, folders }) => {
-                kubelet.capacity = kubelet::Capacity { pods: kubelet.capacity.pods, ..capacity };
-                if reserves {
-                    let default = kubelet::upkeep::default_reserved_memory(capacity.memory_bytes);
-                    kubelet.upkeep.reserved.entry("memory".to_owned()).or_insert(default);
-                    kubelet.upkeep.pod_storage.get_or_insert(kubelet::upkeep::DEFAULT_POD_STORAGE);
+        let runtime: Arc<dyn ContainerRuntime> =
+            match config.runtime.open(&config.node, &config.data_dir, config.ip).await? {
+                Some(Opened { runtime, cgroup_driver, capacity, folders }) => {
+                    kubelet.capacity = kubelet::Capacity { pods: kubelet.capacity.pods, ..capacity };
+                    if reserves {
+                        let default = kubelet::upkeep::default_reserved_memory(capacity.memory_bytes);
+                        kubelet.upkeep.reserved.entry("memory".to_owned()).or_insert(default);
+                        kubelet.upkeep.pod_storage.get_or_insert(kubelet::upkeep::DEFAULT_POD_STORAGE);
+                    }
+                    reserve::warn_of_mistake(kubelet.upkeep.reserved.get("memory").copied(), capacity.memory_bytes);
+                    kubelet.credential_providers.insert(0, Arc::new(DockerConfig(folders.root.clone())));
+                    kubelet.folders = folders;
+                    kubelet.containers.cgroup_driver = Some(cgroup_driver);
+                    kubelet.containers.api_server = Some(api_server);
+                    kubelet.containers.cluster_dns = vec![IpAddr::V4(services.dns())];
+                    kubelet.containers.cluster_domain.clone_from(&config.domain);
+                    runtime
                 }
-                reserve::warn_of_mistake(kubelet.upkeep.reserved.get("memory").copied(), capacity.memory_bytes);
-                kubelet.credential_providers.insert(0, Arc::new(DockerConfig(folders.root.clone())));
-                kubelet.folders = folders;
-                kubelet.containers.cgroup_driver = Some(cgroup_driver);
-                kubelet.containers.api_server = Some(api_server);
-                kubelet.containers.cluster_dns = vec![IpAddr::V4(services.dns())];
-                kubelet.containers.cluster_domain.clone_from(&config.domain);
-                runtime
-            }
-            None => {
-                kubelet.registration.labels.entry(ZONE.to_owned()).or_insert_with(|| config.zone.clone());
-                kubelet.drivers.clone_from(&config.drivers);
-                kubelet.containers.cgroup_driver = config.cgroup_driver;
-                let hollow = HollowConfig::new(&config.node, config.ip, &config.data_dir);
-                let hollow =
-                    HollowConfig { kernel: config.kernel.clone(), processes: config.processes.clone(), ..hollow };
-                kubelet.containers.api_server = config.processes.as_ref().map(|_| api_server);
-                let hollow = Hollow::open(hollow, config.programs.clone(), config.faults.clone()).await;
-                Arc::new(hollow.map_err(|error| AgentError::Hollow { path: config.data_dir.clone(), error })?)
-            }
-        };
+                None => {
+                    kubelet.registration.labels.entry(ZONE.to_owned()).or_insert_with(|| config.zone.clone());
+                    kubelet.drivers.clone_from(&config.drivers);
+                    kubelet.containers.cgroup_driver = config.cgroup_driver;
+                    let hollow = HollowConfig::new(&config.node, config.ip, &config.data_dir);
+                    let hollow =
+                        HollowConfig { kernel: config.kernel.clone(), processes: config.processes.clone(), ..hollow };
+                    kubelet.containers.api_server = config.processes.as_ref().map(|_| api_server);
+                    let hollow = Hollow::open(hollow, config.programs.clone(), config.faults.clone()).await;
+                    Arc::new(hollow.map_err(|error| AgentError::Hollow { path: config.data_dir.clone(), error })?)
+                }
+            };
         if config.runtime.is_real() {
             let opened = memory::open(&network::run_dir(&config.data_dir), &*Linux::real().mounts).await;
             let warn = |error: &io::Error| tracing::warn!(%error, "after a restart, this agent will need a server");

@@ -45,11 +45,11 @@ mod tests {
         rt::task::block_on(async {
             let top = tempfile::tempdir().unwrap();
             let at = |name: &str| top.path().join(name).to_string_lossy().into_owned();
-            claim::claim(&at("old-root"), &at("old")).await.unwrap();
+            claim::claim(Some(&at("old-root")), &at("old")).await.unwrap();
             for _ in 0..2 {
                 for (name, reserves) in [("old", false), ("new", true)] {
                     assert_eq!(by_default(&at(name)).await.unwrap(), reserves, "{name}");
-                    claim::claim(&at(&format!("{name}-root")), &at(name)).await.unwrap();
+                    claim::claim(Some(&at(&format!("{name}-root"))), &at(name)).await.unwrap();
                 }
             }
         });

@@ -216,17 +216,15 @@ impl RuntimeConfig {
 
     /// Starts a real runtime, or connects to it, with files below `dir`, an absolute path. `ip` is the node's address.
     /// Returns `None` for hollow containers.
-    pub(crate) async fn open(&self, dir: &str, ip: IpAddr) -> Result<Option<Opened>, RuntimeError> {
-        let folders = claim::folders(self.root_dir.as_deref());
-        if self.is_real() {
-            claim::claim(&folders.root, dir).await?;
-        }
+    pub(crate) async fn open(&self, node: &str, dir: &str, ip: IpAddr) -> Result<Option<Opened>, RuntimeError> {
+        let folders =
+            if self.is_real() { claim::claim(self.root_dir.as_deref(), dir).await? } else { Folders::default() };
         let cri = match &self.kind {
             RuntimeKind::Hollow => return Ok(None),
             RuntimeKind::Socket(path) => {
                 let io = |error| RuntimeError::Claim(ClaimError::Io { path: dir.to_owned(), error });
                 files::replace(&Dir::open(dir).await.map_err(io)?, SOCKET, path).await.map_err(io)?;
-                Cri::open(CriConfig::new(path), &Linux::real()).await?
+                Cri::open(CriConfig { node: Some(node.to_owned()), ..CriConfig::new(path) }, &Linux::real()).await?
             }
             RuntimeKind::Containerd => {
                 let config = ContainerdConfig {
@@ -261,7 +259,7 @@ pub fn end_nodes(data_dir: &str) -> BoxFuture<'_, Result<usize, RuntimeError>> {
         let linux = Linux::real();
         let mut ended = 0;
         for node in rt::fs::read_dir(&nodes).await.unwrap_or_default() {
-            let dir = format!("{nodes}/{}", node.name);
+            let dir = claim::known_path(&format!("{nodes}/{}", node.name)).await.map_err(io)?;
             let containerd = format!("{dir}/containerd");
             let has_containerd = rt::fs::metadata(&containerd).await.is_ok();
             // Hollow nodes have nothing on the machine outside of their directory.

@@ -179,6 +179,7 @@ impl backend::Dir for Dir {
         state.fail(permille)?;
         if !state.config.lies.synced_names_are_lost {
             state.names(&self.path)?.synced(point);
+            state.files.sync_directory(&self.path);
         }
         Ok(())
     }

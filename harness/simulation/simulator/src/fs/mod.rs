@@ -2,7 +2,7 @@
 //!
 //! - It outlives the host's processes. Every process is root.
 //! - A power loss undoes all changes of the last few seconds, as with a journal that is committed every [`COMMIT_NS`].
-//!   It also empties `/run`.
+//!   It also empties `/run`. A [sync](rt::disk::Dir::sync) of one of the tree's directories commits it at once.
 //! - It shares space, faults and stalls with [`disk`](rt::disk): a full disk refuses new names and content, a
 //!   failing one fails changes and reads, and a stalled one completes nothing. Faults spare plain reads and writes of
 //!   files below `/run`.
@@ -104,6 +104,13 @@ impl Files {
             self.tree.empty(run);
         }
         self.committed = self.tree.clone();
+    }
+
+    /// Commits the journal if `path` is a directory of this tree, as a sync of that directory does.
+    pub(crate) fn sync_directory(&mut self, path: &str) {
+        if path.starts_with('/') && self.tree.existing(path, true).is_ok() {
+            self.committed = self.tree.clone();
+        }
     }
 
     /// Creates a socket file for `backlog`, replacing one that has no listener. `process` is the number of the calling

@@ -10,6 +10,7 @@ use api::ObjectExt;
 use api::core::v1::Pod;
 use rt::folder::Folder;
 use rt::fs::{self, Kind};
+use rt::ownership::Ownership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -21,6 +22,7 @@ const LEVEL: i32 = 6;
 const CHUNK_BYTES: usize = 256 * 1024;
 /// Mode of log directories: world-readable, as in Kubernetes.
 const FOLDER_MODE: u32 = 0o755;
+const MARK_MODE: u32 = 0o644;
 
 impl UpkeepLoop {
     /// Links new logs into the directory that log shippers read, and rotates long ones.
@@ -92,10 +94,11 @@ impl UpkeepLoop {
         };
         let pods = self.shared.lock().kept();
         let known: BTreeMap<&str, &UpkeepPod> = pods.iter().map(|kept| (kept.pod.uid(), kept)).collect();
+        let ownership = folders.ownership(&self.config.data_dir);
         for path in found {
             let removed = match logs::uid_of(&path).map(|uid| known.get(uid)) {
-                Some(Some(kept)) => remove_old(&all, &path, kept).await,
-                Some(None) => all.remove_dir_all(&path).await,
+                Some(Some(kept)) => mark(&all, &path).await.and(remove_old(&all, &path, kept).await),
+                Some(None) => remove_if_marked(&all, &path, &ownership).await,
                 None => Ok(()),
             };
             if let Err(error) = removed {
@@ -113,6 +116,23 @@ impl UpkeepLoop {
             }
         }
     }
+}
+
+/// Marks the logs of one of the agent's pods as its own.
+async fn mark(all: &Folder, path: &str) -> io::Result<()> {
+    let mark = format!("{path}/{}", logs::MARK);
+    if kind(all, &mark).await?.is_none() { all.write(mark, "", MARK_MODE).await } else { Ok(()) }
+}
+
+async fn remove_if_marked(all: &Folder, path: &str, ownership: &Ownership) -> io::Result<()> {
+    if kind(all, format!("{path}/{}", logs::MARK)).await?.is_none() {
+        return Ok(());
+    }
+    // The mark goes last, so that an interrupted removal is repeated.
+    for container in names(all, path, Kind::Dir).await? {
+        all.remove_tree(format!("{path}/{container}"), ownership).await?;
+    }
+    all.remove_tree(path, ownership).await
 }
 
 /// Removes logs of removed containers that have a later attempt.

@@ -29,13 +29,18 @@ async fn inode(path: &str) -> u64 {
     fs::metadata(path).await.unwrap().inode
 }
 
+fn ownership(top: &str) -> Ownership {
+    Ownership::new(&format!("{top}/owner"), "test", &[top])
+}
+
 /// Sets up, changes and removes the volumes of a pod in the empty directory `top`.
 async fn script(mounts: &dyn Mounts, top: &str) {
-    let layout = Layout { pod: format!("{top}/pods/u") };
+    let (layout, own) = (Layout { pod: format!("{top}/pods/u") }, &ownership(top));
     let folder = |name: &str| format!("{}/kind/{name}", layout.volumes());
     let (map, secret, scratch) = (folder("map"), folder("secret"), folder("scratch"));
     let files = |medium, files: &[(&str, &'static str)]| Plan::Files { medium, payload: payload(files) };
-    let set = async |plan: &Plan, folder: &str, seconds| set_up(mounts, plan, Some(folder), at(seconds)).await.unwrap();
+    let set =
+        async |plan: &Plan, folder: &str, seconds| set_up(mounts, plan, Some(folder), at(seconds), own).await.unwrap();
 
     // Files are updated, and left alone when nothing changes.
     set(&files(Medium::Disk, &[("a", "1"), ("b/c", "2")]), &map, 0).await;
@@ -51,7 +56,8 @@ async fn script(mounts: &dyn Mounts, top: &str) {
     // A volume in memory is mounted only once.
     for seconds in 3..5 {
         set(&files(MEMORY, &[("key", "secret")]), &secret, seconds).await;
-        assert_eq!(mounted(mounts, top).await.unwrap(), [PathBuf::from(&secret)]);
+        let known_to_kernel = PathBuf::from(fs::resolve(&secret).await.unwrap());
+        assert_eq!(mounted(mounts, &layout.pod).await.unwrap(), [known_to_kernel]);
     }
 
     // Files and modes that containers changed stay.
@@ -81,24 +87,23 @@ async fn script(mounts: &dyn Mounts, top: &str) {
     fs::symlink(&outside, &format!("{scratch}/link")).await.unwrap();
     let source = |path: &str, kind: &str| HostPathVolumeSource { path: path.to_owned(), type_: Some(kind.to_owned()) };
     let host_path = |path: &str, kind: &str| Plan::HostPath(host_path::plan(source(path, kind)).unwrap());
-    set_up(mounts, &host_path(&host, "DirectoryOrCreate"), None, at(7)).await.unwrap();
-    set_up(mounts, &host_path(&format!("{scratch}/link"), "Directory"), None, at(7)).await.unwrap();
-    let error = set_up(mounts, &host_path(&host, "File"), None, at(7)).await.unwrap_err();
+    set_up(mounts, &host_path(&host, "DirectoryOrCreate"), None, at(7), own).await.unwrap();
+    set_up(mounts, &host_path(&format!("{scratch}/link"), "Directory"), None, at(7), own).await.unwrap();
+    let error = set_up(mounts, &host_path(&host, "File"), None, at(7), own).await.unwrap_err();
     assert_eq!(error, format!("hostPath type check failed: {host} is not a file"));
-    remove(mounts, &layout).await.unwrap();
-    assert_eq!(mounted(mounts, top).await.unwrap(), Vec::<PathBuf>::new());
+    remove(mounts, &layout, own).await.unwrap();
+    assert_eq!(mounted(mounts, &layout.pod).await.unwrap(), Vec::<PathBuf>::new());
     assert_eq!(fs::read_dir(&layout.pod).await.unwrap(), []);
     assert_eq!((text(&format!("{outside}/data")).await.as_str(), exists(&host).await.unwrap()), ("mine", true));
-    remove(mounts, &layout).await.unwrap();
+    remove(mounts, &layout, own).await.unwrap();
 }
 
 /// Runs a test in a directory of its own.
 async fn in_temp_dir(test: impl AsyncFnOnce(&str)) {
-    let folder = std::env::temp_dir().join(format!("volumes-{:016x}", rt::random::stream("test").next_u64()));
-    let folder = folder.to_str().unwrap();
-    fs::create_dir(folder, 0o700).await.unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path().to_str().unwrap();
+    fs::write(&format!("{folder}/owner"), "test", 0o600).await.unwrap();
     test(folder).await;
-    fs::remove_dir_all(folder).await.unwrap();
 }
 
 #[test]
@@ -113,12 +118,12 @@ fn links_in_place_of_projected_files_lead_nowhere() {
     block_on(in_temp_dir(async |top| {
         let (volume, outside) = (format!("{top}/volume"), format!("{top}/outside"));
         let plan = Plan::Files { medium: Medium::Disk, payload: payload(&[("a", "same")]) };
-        set_up(&*mounts, &plan, Some(&volume), at(0)).await.unwrap();
+        set_up(&*mounts, &plan, Some(&volume), at(0), &ownership(top)).await.unwrap();
         // If the link were followed, the volume would reveal whether a guess of the file's content is right.
         fs::write(&outside, "same", 0o600).await.unwrap();
         fs::remove_file(&format!("{volume}/..data/a")).await.unwrap();
         fs::symlink(&outside, &format!("{volume}/..data/a")).await.unwrap();
-        set_up(&*mounts, &plan, Some(&volume), at(1)).await.unwrap();
+        set_up(&*mounts, &plan, Some(&volume), at(1), &ownership(top)).await.unwrap();
         assert_eq!(fs::metadata(&format!("{volume}/..data/a")).await.unwrap().kind, Kind::File);
         assert_eq!(text(&outside).await, "same");
     }));
@@ -130,13 +135,16 @@ fn secrets_reach_no_disk() {
     needs::root();
     block_on(in_temp_dir(async |top| {
         let mounts = Linux::real().mounts;
+        // The kernel lists the mounts under another name.
+        fs::create_dir(&format!("{top}/disk"), 0o700).await.unwrap();
+        fs::symlink("disk", &format!("{top}/pods")).await.unwrap();
         script(&*mounts, top).await;
 
         let folder = format!("{top}/secret");
         let mut payload = Payload::new(Some(2000));
         payload.put("key", Bytes::from("secret"), 0o400, 1000).unwrap();
         let plan = Plan::Files { medium: MEMORY, payload };
-        set_up(&*mounts, &plan, Some(&folder), at(0)).await.unwrap();
+        set_up(&*mounts, &plan, Some(&folder), at(0), &ownership(top)).await.unwrap();
         let (root, file) = (fs::metadata(&folder).await.unwrap(), fs::metadata(&format!("{folder}/..data/key")).await);
         let file = file.unwrap();
         assert_eq!((root.mode, root.gid), (0o3777, 2000));
@@ -144,9 +152,9 @@ fn secrets_reach_no_disk() {
         // Without the mount, the directory is empty, as after a reboot. Then its content is restored.
         mounts.unmount(folder.as_ref(), false).await.unwrap();
         assert_eq!(fs::read_dir(&folder).await.unwrap(), []);
-        set_up(&*mounts, &plan, Some(&folder), at(1)).await.unwrap();
+        set_up(&*mounts, &plan, Some(&folder), at(1), &ownership(top)).await.unwrap();
         assert_eq!(text(&format!("{folder}/key")).await, "secret");
-        assert!(fs::remove_dir_all(top).await.is_err(), "something is mounted there");
+        assert!(remove_dir(&folder, &ownership(top)).await.is_err(), "something is mounted there");
         mounts.unmount(folder.as_ref(), false).await.unwrap();
     }));
 }
