@@ -1,4 +1,6 @@
 //! Informers: one [task] for each kind keeps the caches up to date, and callers subscribe to their changes.
+//!
+//! **Invariant:** an informer that was replaced changes nothing (`a_replaced_informer_does_not_fill_the_new_cache`).
 
 mod task;
 
@@ -15,7 +17,9 @@ use rt::lock;
 use rt::task::{AbortOnDrop, BoxFuture};
 use rt::time::timeout;
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::task::Poll;
 use std::time::Duration;
 use task::Informer;
 use tokio::sync::{Notify, oneshot};
@@ -155,7 +159,17 @@ struct Requests {
 /// A running informer, which stops when this is dropped.
 struct Running {
     requests: Arc<Requests>,
+    /// False once the informer is replaced. Locked while its task runs.
+    is_current: Arc<Mutex<bool>>,
     _task: AbortOnDrop<()>,
+}
+
+impl Running {
+    /// Stops the informer before it returns. An aborted task can still finish a step, or begin another: one event in the
+    /// empty cache of its successor would make that look complete.
+    fn stop(self) {
+        *lock(&self.is_current) = false;
+    }
 }
 
 impl InformerState {
@@ -208,7 +222,9 @@ impl Following {
         let caches = self.caches();
         let kinds = caches.served_kinds();
         for gone in caches.resources().filter(|it| kinds.find(&it.group, &it.kind) != Some(it)) {
-            informers.remove(&gone.key());
+            if let Some(informer) = informers.remove(&gone.key()) {
+                informer.stop();
+            }
             self.shared.attempts.succeeded(&gone.plural);
             self.shared.known().remove(gone);
         }
@@ -245,10 +261,18 @@ impl Following {
         let (client, shared, asked) = (self.client.clone(), self.shared.clone(), requests.clone());
         let subject = format!("{}/{}", client.user_agent(), followed.codec.resource.plural);
         let progress = client.progress(&format!("the informer {subject}"));
+        let is_current = Arc::new(Mutex::new(true));
+        let gate = Arc::clone(&is_current);
         let _task = rt::task::supervise_one("informer", &subject, move || {
-            Informer::new(client.clone(), shared.clone(), asked.clone(), followed.clone(), progress.clone()).run()
+            let informer =
+                Informer::new(client.clone(), shared.clone(), asked.clone(), followed.clone(), progress.clone());
+            let (gate, mut run) = (Arc::clone(&gate), Box::pin(informer.run()));
+            poll_fn(move |cx| {
+                let is_current = lock(&gate);
+                if *is_current { run.as_mut().poll(cx) } else { Poll::Ready(()) }
+            })
         });
-        Running { requests, _task }
+        Running { requests, is_current, _task }
     }
 
     fn informers(&self) -> MutexGuard<'_, BTreeMap<KindKey, Running>> {

@@ -277,3 +277,49 @@ fn a_restart_without_servers_knows_all_that_was_seen() {
         assert_eq!(restart().await, None, "a damaged journal may lack a policy");
     });
 }
+
+fn definition(version: &str) -> Value {
+    let names = json!({"kind": "Boat", "plural": "boats"});
+    json!({
+        "metadata": {"name": "boats.sea.example"},
+        "spec": {"group": "sea.example", "scope": "Namespaced", "versions": [{"name": version, "served": true}]},
+        "status": {"acceptedNames": names, "conditions": [{"type": "Established", "status": "True"}]},
+    })
+}
+
+/// Changes a definition, and replaces the informer of its kind when an event arrives, or after `limit` steps. Returns the
+/// number of steps, and the revision of the new cache, whose list hangs.
+async fn replace_informer(limit: usize) -> (usize, i64) {
+    const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    let api = Api::start().await;
+    api.write("POST", DEFINITIONS, &definition("v1"));
+    let mut informers = Informers::new(api.client());
+    informers.follow_every(|resource| resource.kind == "Boat");
+    let following = informers.start();
+    following.synced().await;
+    following.follow_custom_kinds();
+    api.write("PATCH", &format!("{DEFINITIONS}/boats.sea.example"), &definition("v2"));
+    sleep(Duration::from_secs(1)).await;
+    api.fault("GET /apis/sea.example/v2", Fault::Hang);
+    api.write("POST", "/apis/sea.example/v1/namespaces/default/boats", &map("a"));
+    let boats = || following.view().kinds.into_iter().find(|kind| kind.resource.kind == "Boat").unwrap();
+    let mut steps = 0;
+    while steps < limit && boats().objects == 0 {
+        rt::task::yield_now().await;
+        steps += 1;
+    }
+    following.follow_custom_kinds();
+    sleep(Duration::from_millis(100)).await;
+    assert_eq!(&*boats().resource.version, "v2");
+    (steps, boats().revision)
+}
+
+#[test]
+fn a_replaced_informer_does_not_fill_the_new_cache() {
+    const MAX_STEPS: usize = 1_000_000;
+    let (arrival, _) = block_on(replace_informer(MAX_STEPS));
+    assert!(arrival < MAX_STEPS);
+    for limit in arrival.saturating_sub(5)..=arrival {
+        assert_eq!(block_on(replace_informer(limit)), (limit, 0));
+    }
+}
