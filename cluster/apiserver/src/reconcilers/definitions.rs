@@ -92,6 +92,12 @@ async fn step(core: &Core, defined: &Defined) -> Result<Progress, Status> {
 /// Deletes the objects of a definition that is being deleted, or releases it if there are none.
 async fn clean_up(core: &Core, defined: &Defined) -> Result<Progress, Status> {
     let tree = core.store.tree().await.map_err(status)?;
+    // Another server may have finished the deletion, and the objects may belong to a new definition of the same name.
+    let key = keys::object(&defined.stored.resource, "", &defined.kind.definition.name);
+    if tree.get(&key).is_none_or(|kv| kv.mod_revision != defined.stored.revision) {
+        mark::sometimes!("a definition has changed before its objects were deleted");
+        return Ok(Progress::Pending);
+    }
     let report = |cleanup| rewrite(core, defined, move |_, it| lifecycle::after_cleanup(&it, cleanup, core.now()));
     let target = collection(defined);
     let left = target.as_ref().map(|target| objects(&tree, &target.resource, "")).unwrap_or_default();

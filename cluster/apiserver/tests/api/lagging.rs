@@ -439,3 +439,25 @@ fn nothing_is_encrypted_before_all_servers_can_read_it() {
         assert!(mixed.core.config.encryption.enforce(&current.store.latest(), Format::MANAGED).is_err());
     });
 }
+
+#[test]
+fn a_lagging_server_deletes_no_objects_of_a_definition_that_was_created_again() {
+    block_on(async {
+        let current = Api::new().await;
+        establish(&current, &definition()).await;
+        let mut held = boat("held", json!({}));
+        held["metadata"]["finalizers"] = json!(["sea.example/held"]);
+        current.create(BOATS, &held).await;
+        assert_eq!(current.call("DELETE", DEFINITION, "").await.code, 200);
+        let path = format!("{BOATS}/held");
+        current.until(&path, |answer| answer.text.contains("deletionTimestamp")).await;
+        let lagging = Arc::new(Lagging::over(&current));
+        current.call("PATCH", &path, r#"{"metadata":{"finalizers":null}}"#).await;
+        current.until(DEFINITION, |answer| answer.code == 404).await;
+        establish(&current, &definition()).await;
+        current.create(BOATS, &boat("new", json!({}))).await;
+        let _behind = current.beside(lagging);
+        rt::time::sleep(std::time::Duration::from_secs(2)).await;
+        assert_eq!(current.call("GET", &format!("{BOATS}/new"), "").await.code, 200);
+    });
+}
