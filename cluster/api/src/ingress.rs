@@ -9,6 +9,9 @@ use crate::service::Port;
 /// Services anyway.
 pub const DISABLED: &str = "seaworthy.dev/ingress-disabled";
 
+/// Namespace and name of the Secret with the certificate of hosts that have none.
+pub const DEFAULT_CERTIFICATE: (&str, &str) = ("kube-system", "ingress-default-certificate");
+
 /// The ports of the controller on each node.
 pub const PORTS: [Port<'static>; 2] = [Port::tcp(80), Port::tcp(443)];
 

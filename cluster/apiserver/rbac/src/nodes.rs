@@ -26,7 +26,7 @@ pub fn node_name(user: &User) -> Option<&str> {
 }
 
 /// Returns whether a node's network component requests the certificates of Ingresses. Roles cannot distinguish those
-/// from other Secrets.
+/// from other Secrets. The response to such a request must have only the Secrets that nodes serve.
 pub fn reads_certificates(user: &User, asked: &Attributes<'_>) -> bool {
     ["seaworthy:node-networks", "seaworthy:nodes-before-roles"].into_iter().any(|group| user.is_in(group))
         && matches!(asked.verb, "list" | "watch")

@@ -177,7 +177,7 @@ impl Core {
         let mut bytes = 0;
         {
             tree.check_revision(revision).map_err(|kind| gone(kind, token.as_ref()))?;
-            let spans = self.narrow(target, options, span, listed);
+            let spans = self.narrow(&tree, target, options, span, listed);
             let mut kvs: Box<dyn Iterator<Item = &KeyValue> + Send> =
                 Box::new(spans.iter().flat_map(|span| tree.at(span, revision).expect("the revision was checked")));
             let mut steps = Steps::default();
@@ -195,7 +195,7 @@ impl Core {
                     break;
                 }
                 bytes += kv.value.len();
-                selected.push(kv.clone());
+                selected.push(options.shown(kv, listed));
             }
         }
         drop(tree);
@@ -204,9 +204,17 @@ impl Core {
     }
 
     /// Returns the parts of `span`, in order, that can have selected objects at `revision`.
-    pub(crate) fn narrow(&self, target: &Target, options: &ListOptions, span: Span, revision: i64) -> Vec<Span> {
+    pub(crate) fn narrow(
+        &self,
+        tree: &Tree,
+        target: &Target,
+        options: &ListOptions,
+        span: Span,
+        revision: i64,
+    ) -> Vec<Span> {
         let node = options.fields.exact(NODE_FIELD).filter(|node| !node.is_empty() && target.resource.is::<Pod>());
-        match node.and_then(|node| rt::lock(&self.placement).candidates(&*self.store, node, revision)) {
+        let on_node = || node.and_then(|node| rt::lock(&self.placement).candidates(&*self.store, node, revision));
+        match options.only_served.then(|| self.hub.certificates(tree, revision)).or_else(on_node) {
             Some(keys) => {
                 keys.into_iter().filter(|key| span.contains(key)).map(|key| Span::new(key, Bytes::new())).collect()
             }

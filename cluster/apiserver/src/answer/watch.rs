@@ -112,7 +112,11 @@ impl Core {
             let _held = held;
             let selector = Selector::of(&options);
             let keys = Span::new(first, end);
-            let news = core.hub.subscribe(&target.resource, &selector);
+            let news = if options.only_served {
+                core.hub.subscribe_to_certificates()
+            } else {
+                core.hub.subscribe(&target.resource, &selector)
+            };
             let format = EventFormat { resource: Arc::clone(target.addressed()), form, encoding };
             let watch = Watch { core, target, options, news, keys, selector, format, next: 0, begun: false, chunks };
             // The reason why the watch ends matters only to the client.
@@ -248,12 +252,12 @@ impl Watch {
     async fn existing(&self, tree: &Tree) -> Result<Vec<KeyValue>, Status> {
         let mut steps = Steps::default();
         let mut selected = Vec::new();
-        for span in self.core.narrow(&self.target, &self.options, self.keys.clone(), tree.revision()) {
+        for span in self.core.narrow(tree, &self.target, &self.options, self.keys.clone(), tree.revision()) {
             for version in tree.latest(&span) {
                 steps.pass(version.kv.value.len()).await;
-                selected.extend(
-                    self.core.select(&self.target, &self.selector, 0, &version.kv)?.map(|_| version.kv.clone()),
-                );
+                if self.core.select(&self.target, &self.selector, 0, &version.kv)?.is_some() {
+                    selected.push(self.options.shown(&version.kv, tree.revision()));
+                }
             }
         }
         Ok(selected)

@@ -29,6 +29,10 @@ use store::mvcc::Tree;
 /// The default role for node networking, which agents of older versions run under the node's own name.
 const NODE_NETWORK: &str = "seaworthy:node-network";
 
+/// The rules that stored default roles lose, by role and resource. A write of an Ingress's status can also change its
+/// annotations, and so its class, which decides whether nodes get its certificate.
+const WITHDRAWN: [(&str, &str); 1] = [(NODE_NETWORK, "ingresses/status")];
+
 const LABEL: (&str, &str) = ("kubernetes.io/bootstrapping", "rbac-defaults");
 const AUTO_UPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 const GROUP: &str = "rbac.authorization.k8s.io";
@@ -240,7 +244,8 @@ fn set(object: &mut Value, field: &str, value: Value) {
     }
 }
 
-/// Returns an existing role or binding, extended to cover the expected one; `None` if it lacks nothing.
+/// Returns an existing role or binding, extended to cover the expected one and without withdrawn rules; `None` if that
+/// changes nothing.
 fn completed(existing: &Value, expected: &Value) -> Option<Value> {
     let mut object = existing.clone();
     if existing.pointer("/metadata/annotations").and_then(|it| it.get(AUTO_UPDATE)) == Some(&"false".into()) {
@@ -263,9 +268,15 @@ fn completed(existing: &Value, expected: &Value) -> Option<Value> {
         let rules = |object: &Value| -> Vec<PolicyRule> {
             object.get("rules").cloned().and_then(|rules| serde_json::from_value(rules).ok()).unwrap_or_default()
         };
-        let held = rules(existing);
+        let mut held = rules(existing);
+        let is_withdrawn = |rule: &mut PolicyRule| {
+            WITHDRAWN
+                .iter()
+                .any(|(role, resource)| existing["metadata"]["name"] == *role && rule.resources == [*resource])
+        };
+        let withdrawn = held.extract_if(.., is_withdrawn).count();
         let missing = uncovered(&held.iter().collect::<Vec<_>>(), &rules(expected));
-        if !missing.is_empty() {
+        if withdrawn > 0 || !missing.is_empty() {
             set(&mut object, "rules", json!(held.into_iter().chain(missing).collect::<Vec<_>>()));
         }
         match expected.get("aggregationRule") {
@@ -320,6 +331,16 @@ mod tests {
         assert_eq!(completed(&again, &expected), None);
         changed["metadata"]["annotations"][AUTO_UPDATE] = "false".into();
         assert_eq!(completed(&changed, &expected), None);
+    }
+
+    #[test]
+    fn a_stored_role_loses_a_withdrawn_rule() {
+        let mut expected = role(NODE_NETWORK);
+        expected["metadata"]["name"] = NODE_NETWORK.into();
+        let mut stored = expected.clone();
+        let rule = json!({"verbs": ["patch"], "apiGroups": ["networking.k8s.io"], "resources": ["ingresses/status"]});
+        stored["rules"].as_array_mut().expect("rules").push(rule);
+        assert_eq!(completed(&stored, &expected), Some(expected));
     }
 
     #[test]

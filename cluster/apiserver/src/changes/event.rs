@@ -81,12 +81,27 @@ impl ObjectChange {
     /// Converts a change from the store's history.
     pub fn of(resource: &Arc<Resource>, revision: i64, change: &store::mvcc::Change, encryption: &Encryption) -> Self {
         let kv = &change.version.kv;
+        let states = [change.prev_kv(), (!change.version.removed).then_some(kv)];
+        Self::between(resource, revision, &kv.key, states, encryption)
+    }
+
+    /// Creates the change from the first of `states` to the second, which it shows at `revision`.
+    pub fn between(
+        resource: &Arc<Resource>,
+        revision: i64,
+        key: &Bytes,
+        states: [Option<&store::KeyValue>; 2],
+        encryption: &Encryption,
+    ) -> Self {
         let mut unreadable = None;
-        let [after, before] = [(!change.version.removed).then_some(kv), change.prev_kv()]
-            .map(|kv| encryption.open(resource, kv?).map_err(|status| unreadable = Some(Box::new(status))).ok());
+        let [before, mut after] =
+            states.map(|kv| encryption.open(resource, kv?).map_err(|status| unreadable = Some(Box::new(status))).ok());
+        if let Some(after) = &mut after {
+            after.revision = revision;
+        }
         Self {
             revision,
-            key: kv.key.clone(),
+            key: key.clone(),
             after,
             before,
             unreadable,

@@ -4,7 +4,8 @@
 //! ```text
 //! store ─▶ run ─┬─▶ feed of pods ◀── pull ──────────── watches of pods
 //!               │     └─▶ feed of spec.nodeName=n1 ◀── the agent of n1
-//!               └─▶ feed of nodes ◀── pull ─────────── watches of nodes
+//!               ├─▶ feed of nodes ◀── pull ─────────── watches of nodes
+//!               └─▶ feed of served certificates ◀───── the Ingress controllers of all nodes
 //! ```
 //!
 //! Each watch pulls at its own pace. Its feed has the changes that it needs, decoded and encoded once for all watches.
@@ -16,15 +17,18 @@
 //! (`lagging_and_current_watches_get_the_same_changes`).
 
 use crate::catalog::Catalogs;
+use crate::changes::certificates::Certificates;
 use crate::changes::event::ObjectChange;
 use crate::changes::facts::{FactsCache, Selector};
 use crate::storage::encryption::Encryption;
 use crate::storage::keys;
 use crate::storage::store::Store;
-use api::Resource;
+use api::core::v1::Secret;
 use api::resource::{KindKey, Kinds};
+use api::{ObjectExt, Resource};
+use bytes::Bytes;
 use rt::lock;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use store::mvcc::Tree;
@@ -72,6 +76,8 @@ pub struct Hub {
     encryption: Encryption,
     /// Locked while changes are sorted, so that a new subscriber misses none.
     feeds: Mutex<Feeds>,
+    /// The served certificates as of `sorted`, which changes only while this is locked.
+    certificates: Mutex<Certificates>,
     /// Revision up to which all changes are in the feeds.
     sorted: AtomicI64,
     /// Revision up to which changes are compacted and gone from the feeds.
@@ -88,6 +94,8 @@ struct Feeds {
     whole: BTreeMap<KindKey, (Arc<Resource>, Arc<Feed>)>,
     /// Feeds of single field values.
     values: BTreeMap<ValueKey, Arc<Feed>>,
+    /// The feed of the served certificates. The tree cannot stand in for it.
+    certificates: Arc<Feed>,
 }
 
 /// Identity of a feed for one field value: the resource, the field and the value.
@@ -123,16 +131,20 @@ pub struct Subscription {
     feed: Arc<Feed>,
     /// Identity of the feed if it is for one field value.
     key: Option<ValueKey>,
+    /// False if the feed's changes differ from those in the tree.
+    is_in_tree: bool,
 }
 
 impl Hub {
     /// Creates a hub whose feeds begin at the revision of `tree` or later.
     pub fn new(tree: &Tree, catalogs: Arc<Catalogs>, encryption: Encryption) -> Self {
         let kinds = Arc::clone(&catalogs.at(tree).kinds);
+        let certificates = Arc::new(Feed::since(tree.revision()));
         Self {
             catalogs,
             encryption,
-            feeds: Mutex::new(Feeds { kinds, whole: BTreeMap::new(), values: BTreeMap::new() }),
+            feeds: Mutex::new(Feeds { kinds, whole: BTreeMap::new(), values: BTreeMap::new(), certificates }),
+            certificates: Mutex::new(Certificates::at(tree, tree.revision())),
             sorted: AtomicI64::new(tree.revision()),
             compacted: AtomicI64::new(tree.compacted()),
             ended: AtomicBool::new(false),
@@ -172,6 +184,7 @@ impl Hub {
 
     fn sort(&self, feeds: &Feeds, kinds: &Kinds, tree: &Tree, facts: &FactsCache) {
         let next = self.sorted() + 1;
+        let mut certificates = lock(&self.certificates);
         // Changes of the compacted revision itself cannot be used either, since the states before them are gone.
         if next <= tree.compacted() {
             mark::sometimes!("watch feeds begin anew behind a compaction");
@@ -179,12 +192,17 @@ impl Hub {
                 *feed.kept() = Kept { since: tree.revision(), ..Kept::default() };
             }
             facts.forget_all();
+            *certificates = Certificates::at(tree, tree.revision());
             self.sorted.store(tree.revision(), Ordering::Release);
             feeds.all().for_each(|feed| feed.news.notify_waiters());
             return;
         }
         let mut woken: Vec<&Arc<Feed>> = Vec::new();
         for (revision, changes) in tree.changes(next) {
+            for change in certificates.advance(tree, revision, changes, &self.encryption) {
+                feeds.certificates.push(&Arc::new(change), MAX_KEPT);
+                woken.push(&feeds.certificates);
+            }
             for change in changes {
                 // The last objects of a kind can be deleted just before the kind itself.
                 let key = &change.version.kv.key;
@@ -240,7 +258,25 @@ impl Hub {
             None => Arc::clone(&whole),
         };
         feed.subscribers.fetch_add(1, Ordering::Relaxed);
-        Subscription { hub: Arc::clone(self), resource: Arc::clone(resource), whole, feed, key }
+        Subscription { hub: Arc::clone(self), resource: Arc::clone(resource), whole, feed, key, is_in_tree: true }
+    }
+
+    /// Subscribes to the changes of the [served certificates](Certificates).
+    pub fn subscribe_to_certificates(self: &Arc<Self>) -> Subscription {
+        let feed = Arc::clone(&self.feeds().certificates);
+        feed.subscribers.fetch_add(1, Ordering::Relaxed);
+        let (hub, resource) = (Arc::clone(self), Arc::clone(Secret::resource()));
+        Subscription { hub, resource, whole: Arc::clone(&feed), feed, key: None, is_in_tree: false }
+    }
+
+    /// Returns the keys of the served certificates at a revision that `tree` has.
+    pub fn certificates(&self, tree: &Tree, revision: i64) -> BTreeSet<Bytes> {
+        let known = lock(&self.certificates);
+        if (known.since..=self.sorted()).contains(&revision) {
+            return known.keys();
+        }
+        drop(known);
+        Certificates::at(tree, revision).keys()
     }
 
     fn feeds(&self) -> MutexGuard<'_, Feeds> {
@@ -250,7 +286,7 @@ impl Hub {
 
 impl Feeds {
     fn all(&self) -> impl Iterator<Item = &Arc<Feed>> {
-        self.whole.values().map(|(_, feed)| feed).chain(self.values.values())
+        self.whole.values().map(|(_, feed)| feed).chain(self.values.values()).chain([&self.certificates])
     }
 
     /// Ends the feeds of resources that are not among `kinds`. If a kind has only changed, its clients watch again.
@@ -389,7 +425,8 @@ impl Subscription {
             return Pull::UpToDate;
         }
         let kept = self.feed.pull(next, sorted).or_else(|| self.whole.pull(next, sorted));
-        kept.unwrap_or_else(|| pull_from(&store.latest(), &self.resource, next, &self.hub.encryption))
+        let from_tree = || pull_from(&store.latest(), &self.resource, next, &self.hub.encryption);
+        kept.or_else(|| self.is_in_tree.then(from_tree)).unwrap_or(Pull::Compacted)
     }
 }
 

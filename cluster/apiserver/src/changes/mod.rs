@@ -1,5 +1,6 @@
 //! The changes in the store, decoded once and distributed to watches.
 
+pub mod certificates;
 pub mod event;
 pub mod facts;
 pub mod hub;

@@ -9,6 +9,7 @@ use api::selector::{Fields, Labels};
 use api::status::FieldError;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use store::KeyValue;
 
 /// The parameters of a request.
 #[derive(Clone, Debug, Default)]
@@ -206,6 +207,8 @@ pub struct ListOptions {
     pub initial_events: Option<bool>,
     /// Revision at which a watch wants the digest of its collection.
     pub digest_at: Option<i64>,
+    /// Selects only the Secrets that nodes [serve](crate::changes::certificates).
+    pub only_served: bool,
 }
 
 impl ListOptions {
@@ -222,6 +225,7 @@ impl ListOptions {
             labels: labels.map_err(|error| Status::bad_request(format!("unable to parse requirement: {error}")))?,
             fields: fields.map_err(|error| Status::bad_request(error.to_string()))?,
             custom_fields: Fields::default(),
+            only_served: false,
             watch,
             bookmarks: query.flag("allowWatchBookmarks"),
             version: AskedVersion::parse(query.text("resourceVersion"))?,
@@ -243,7 +247,12 @@ impl ListOptions {
 
     /// Returns whether the selectors match every object.
     pub fn selects_all(&self) -> bool {
-        self.labels.is_empty() && self.fields.is_empty() && self.custom_fields.is_empty()
+        self.labels.is_empty() && self.fields.is_empty() && self.custom_fields.is_empty() && !self.only_served
+    }
+
+    /// Returns the entry of an object as a list at `revision` shows it.
+    pub fn shown(&self, kv: &KeyValue, revision: i64) -> KeyValue {
+        KeyValue { mod_revision: if self.only_served { revision } else { kv.mod_revision }, ..kv.clone() }
     }
 
     /// Returns whether an object in the version of the target matches [`Self::custom_fields`].

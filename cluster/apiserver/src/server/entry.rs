@@ -8,7 +8,7 @@ use crate::identity::auth::{Attributes, ConnectionInfo, Peer, User};
 use crate::reply::Reply;
 use crate::request::fairness::{self, Flow, Level, Seat};
 use crate::request::request_metrics::RequestKind;
-use crate::request::route::Route;
+use crate::request::route::{Route, Target};
 use crate::request::shares::{Share, Shed};
 use crate::request::unknown;
 use crate::storage::store::still_joining;
@@ -190,19 +190,10 @@ fn selector(call: &Call<'_>, verb: &str) -> Fields {
 }
 
 fn attributes<'a>(call: &Call<'a>, route: &'a Route, verb: &'a str, selector: &'a Fields) -> Attributes<'a> {
-    let mut attributes = Attributes { verb, path: call.path, ..Attributes::default() };
     if let Route::Target(target) = route {
-        attributes.group = &target.addressed().group;
-        attributes.resource = &target.addressed().plural;
-        attributes.subresource = target.subresource.map_or("", Subresource::name);
-        attributes.namespace = &target.namespace;
-        attributes.name = match selector.exact("metadata.name") {
-            Some(name) if target.name.is_empty() => name,
-            Some(_) | None => &target.name,
-        };
-        let equal = selector.requirements.iter().filter(|required| required.equal);
-        attributes.fields = equal.map(|required| (&*required.field, &*required.value)).collect();
+        return about(call, target, verb, selector);
     }
+    let mut attributes = Attributes { verb, path: call.path, ..Attributes::default() };
     if let Route::Review { review, namespace } = route {
         (attributes.group, attributes.resource, attributes.namespace) = (&review.group, &review.plural, namespace);
     }
@@ -211,6 +202,21 @@ fn attributes<'a>(call: &Call<'a>, route: &'a Route, verb: &'a str, selector: &'
         attributes = unknown.unwrap_or(attributes);
     }
     attributes
+}
+
+/// Returns the attributes of a request for objects.
+pub(super) fn about<'a>(call: &Call<'a>, target: &'a Target, verb: &'a str, selector: &'a Fields) -> Attributes<'a> {
+    let equal = selector.requirements.iter().filter(|required| required.equal);
+    Attributes {
+        verb,
+        path: call.path,
+        group: &target.addressed().group,
+        resource: &target.addressed().plural,
+        subresource: target.subresource.map_or("", Subresource::name),
+        namespace: &target.namespace,
+        name: selector.exact("metadata.name").filter(|_| target.name.is_empty()).unwrap_or(&target.name),
+        fields: equal.map(|required| (&*required.field, &*required.value)).collect(),
+    }
 }
 
 async fn authorize(core: &Core, user: &User, call: &Call<'_>, attributes: &Attributes<'_>) -> Result<(), Status> {

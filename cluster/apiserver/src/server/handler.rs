@@ -7,7 +7,7 @@
 //!
 //! No part of a body is read before its sender is authorized.
 
-use super::entry::{Turn, admit, readmit};
+use super::entry::{Turn, about, admit, readmit};
 use super::recorder::Recorder;
 use crate::access::review;
 use crate::admission::dynamic::Reviews;
@@ -28,6 +28,7 @@ use crate::request::request_metrics::RequestKind;
 use crate::request::route::{self, BINDINGS, Route, Target, find};
 use crate::storage::keys;
 use api::resource::{Connect, Source, Subresource};
+use api::selector::Fields;
 use api::{Resource, Status, kinds};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Method, Request, Response, header};
@@ -445,11 +446,11 @@ impl Call<'_> {
                 Ok(reply.with_warnings(kinds::stored_only(&target.resource).as_slice()))
             }
             ("list", _) => {
-                let options = self.list_options(target)?;
+                let options = self.list_options(user, target, verb)?;
                 let form = self.form(target)?;
                 core.list(&target.read_in(form), &options, form).await
             }
-            ("watch", _) => self.watch(core, target).await,
+            ("watch", _) => self.watch(core, user, target).await,
             _ => Box::pin(self.write(core, user, target, verb)).await,
         }
     }
@@ -463,10 +464,11 @@ impl Call<'_> {
         Ok(Reply::value(201, &answer).with_warnings(&warnings))
     }
 
-    async fn watch(&self, core: &Arc<Core>, target: &Target) -> Result<Reply, Status> {
-        let mut options = self.list_options(target)?;
+    async fn watch(&self, core: &Arc<Core>, user: &User, target: &Target) -> Result<Reply, Status> {
+        let mut options = self.list_options(user, target, "watch")?;
         if !target.name.is_empty() {
-            options.fields = api::selector::Fields::equal("metadata.name", &target.name);
+            // The selector of the query stays, because the request may be allowed only with it.
+            options.fields.requirements.splice(..0, Fields::equal("metadata.name", &target.name).requirements);
         }
         let (encoding, form) = accept::stream_form(&self.header(header::ACCEPT), Content::of(target))?;
         core.watch(&target.read_in(form), &options, form.including(self.query.text("includeObject"))?, encoding).await
@@ -481,8 +483,9 @@ impl Call<'_> {
     }
 
     /// Parses the options of a list or watch. Fields in selectors get the names that they have in stored objects.
-    pub(super) fn list_options(&self, target: &Target) -> Result<ListOptions, Status> {
+    pub(super) fn list_options(&self, user: &User, target: &Target, verb: &str) -> Result<ListOptions, Status> {
         let mut options = ListOptions::parse(&self.query, target.legacy_watch)?;
+        options.only_served = rbac::reads_certificates(user, &about(self, target, verb, &options.fields));
         if let Some(version) = target.other_version() {
             for requirement in &mut options.fields.requirements {
                 requirement.field = version.stored_label(&requirement.field);

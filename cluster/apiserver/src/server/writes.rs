@@ -187,7 +187,9 @@ impl Call<'_> {
     async fn delete_collection(&self, core: &Core, caller: &Caller<'_>, target: &Target) -> Result<Reply, Status> {
         let form = self.form(target)?;
         let options = self.delete_options()?;
-        let items = core.delete_collection(target, &self.list_options(target)?, &options, caller).await?;
+        let items = core
+            .delete_collection(target, &self.list_options(caller.user, target, "deletecollection")?, &options, caller)
+            .await?;
         let revision = core.store.latest().revision();
         let items = items.into_iter().map(Item::Presented).collect();
         let page = Page { items, revision, token: String::new(), remaining: None };

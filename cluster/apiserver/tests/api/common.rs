@@ -205,7 +205,12 @@ impl Api {
 
     /// Opens a watch whose events have the form that `accept` names.
     pub async fn watch_as(&self, path: &str, accept: &str) -> Watch {
-        let response = self.open("GET", path, &[("accept", accept)], b"").await;
+        self.watch_with(path, &[("accept", accept)]).await
+    }
+
+    /// Opens a watch with these headers.
+    pub async fn watch_with(&self, path: &str, headers: &[(&str, &str)]) -> Watch {
+        let response = self.open("GET", path, headers, b"").await;
         assert_eq!(response.status().as_u16(), 200, "{path}");
         Watch { body: response.into_body(), buffer: Vec::new() }
     }

@@ -18,6 +18,7 @@ mod lagging;
 mod member;
 mod memory;
 mod mutations;
+mod node_secrets;
 mod objects;
 mod outside;
 mod policy;

@@ -47,6 +47,7 @@ impl Follower {
         informers.follow::<IngressClass>();
         informers.follow::<Service>();
         informers.follow::<EndpointSlice>();
+        // The API server shows a node only the Secrets that it serves.
         informers.follow_fields::<Secret>("type=kubernetes.io/tls");
         let following = informers.start();
         let subscription = following.subscribe();

@@ -7,9 +7,6 @@ use client::cache::Id;
 use rt::tls::{Pair, ServerCertificate, TlsError};
 use std::collections::BTreeMap;
 
-/// Namespace and name of the Secret with the certificate of hosts that have none.
-const DEFAULT: (&str, &str) = ("kube-system", "ingress-default-certificate");
-
 /// A certificate from a Secret.
 #[derive(Clone, Debug)]
 pub(crate) struct Certificate {
@@ -62,7 +59,7 @@ impl Certificates {
 
     /// Returns the default certificate, if its Secret exists.
     pub(super) fn default_one(&mut self, caches: &Caches) -> Option<Result<Certificate, String>> {
-        let (namespace, name) = DEFAULT;
+        let (namespace, name) = api::ingress::DEFAULT_CERTIFICATE;
         caches.get::<Secret>(namespace, name)?;
         self.get(caches, namespace, name).transpose()
     }

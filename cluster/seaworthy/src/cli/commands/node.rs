@@ -32,6 +32,6 @@ pub async fn run(NodeArgs { cluster, command }: NodeArgs) -> Result<(), Failure>
         "Revoked node {name}. Within seconds, all servers refuse its certificates and close its connections. Next:
   1. seaworthy rotate agent-token: with the old token, the machine can join as a new node.
   2. kubectl delete node {name}: its pods are replaced, and its name is free again.
-  3. Replace the Secrets that it could read: those of its pods, and all of type kubernetes.io/tls."
+  3. Replace the Secrets that it could read: those of its pods, and the certificates of Ingresses."
     ))?)
 }
