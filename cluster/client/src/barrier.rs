@@ -6,7 +6,8 @@
 //!   cannot apply after any later write.
 //! - An update or patch with an unknown outcome is not repeated. Instead the object is read from the API server, and
 //!   its key is reconciled again once the cache has that version.
-//! - A delete with a UID is repeated until it succeeds or the object no longer exists.
+//! - A delete with a UID is repeated until it succeeds or the object no longer exists. After a conflict the object is
+//!   read, because an earlier attempt may have caused it.
 //!
 //! **Invariant:** a key is reconciled only after the writes of its last plan are definite and in the caches
 //! (tests/integration/driver.rs: `a_key_waits_until_its_writes_are_in_the_cache`).
@@ -17,11 +18,12 @@ use crate::error::Error;
 use crate::fence::Rounds;
 use crate::informer::Following;
 use crate::wire::revision_of;
-use crate::write::{Verb, Write};
+use crate::write::{Membership, Verb, Write};
 use api::resource::Subresource;
 use api::{ObjectMeta, Resource, Status};
 use mark::sometimes;
 use rt::random::Random;
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +31,8 @@ use std::time::Duration;
 const BASE_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Maximum delay between retries. The write's key is blocked in the meantime.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Number of times that the delete of a replica follows a change of its status, before its key is reconciled again.
+const MAX_NEWER_VERSIONS: usize = 3;
 
 /// Condition on the caches after a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -206,6 +210,27 @@ impl Barrier {
     }
 
     async fn delete(&mut self, write: &Write, uid: String) -> Result<Done, Failure> {
+        let (mut write, mut newer_versions) = (Cow::Borrowed(write), 0);
+        loop {
+            match self.delete_version(&write, uid.clone()).await {
+                Err(Failure::Conflict(_)) => {}
+                result => return result,
+            }
+            let Some(now) = self.read(&write).await? else {
+                return Err(Failure::Conflict(gone(&write, Some(uid)).into_iter().collect()));
+            };
+            if write.membership.as_deref() != Some(&Membership::of(&now)) || newer_versions == MAX_NEWER_VERSIONS {
+                return Err(Failure::Conflict(done(&write, version(&now)).seen));
+            }
+            sometimes!("a replica has changed before its deletion");
+            newer_versions += 1;
+            if let Verb::Delete { resource_version, .. } = &mut write.to_mut().verb {
+                *resource_version = now.resource_version;
+            }
+        }
+    }
+
+    async fn delete_version(&mut self, write: &Write, uid: String) -> Result<Done, Failure> {
         let mut unknown = false;
         loop {
             match self.client.perform_in(self.rounds.current(), write).await {
@@ -251,7 +276,7 @@ impl Barrier {
     }
 }
 
-fn failure(error: Error) -> Failure {
+pub(crate) fn failure(error: Error) -> Failure {
     if error.is_stale_fence() {
         return Failure::Stale;
     }
@@ -274,6 +299,6 @@ fn gone(write: &Write, uid: Option<String>) -> Option<Seen> {
     uid.map(|uid| Seen::Gone { resource: Arc::clone(&write.resource), namespace, name, uid })
 }
 
-fn version(metadata: &ObjectMeta) -> i64 {
+pub(crate) fn version(metadata: &ObjectMeta) -> i64 {
     revision_of(metadata.resource_version.as_deref().unwrap_or_default())
 }

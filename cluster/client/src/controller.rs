@@ -6,7 +6,8 @@ use crate::clock::Now;
 use crate::held::{Held, typed};
 use crate::informer::Informers;
 use crate::plan::{Answers, Plan, reference_to};
-use crate::write::Write;
+use crate::premise::Premise;
+use crate::write::{Verb, Write};
 use api::core::v1::ObjectReference;
 use api::definition::CustomResourceDefinition;
 use api::meta::v1::OwnerReference;
@@ -125,7 +126,7 @@ enum Watched {
 }
 
 impl Watch {
-    /// Watches the controller's own kind: each object is its own key.
+    /// Watches the controller's own kind: each object is its own key, and a [premise](Premise) of its plan's deletes.
     pub fn own<T: Object>() -> Self {
         Self { is_own: true, ..Self::map::<T>(|_, object| vec![Key::of(object)]) }
     }
@@ -222,9 +223,29 @@ impl Watch {
 
 /// Returns a reference to the object that a key stands for, if the controller has a kind of its own.
 pub(crate) fn object_of(watches: &[Watch], caches: &Caches, key: &Key) -> Option<ObjectReference> {
-    let Watched::Kind(resource, _) = &watches.iter().find(|watch| watch.is_own)?.watched else { return None };
+    let resource = own_kind(watches)?;
     let metadata = caches.metadata_of(resource, &key.namespace, &key.name)?;
     Some(reference_to(metadata, &resource.kind, &resource.api_version()))
+}
+
+/// Returns the cached state of the object that a key stands for, if its plan deletes other objects. The delete of that
+/// object itself has its version.
+pub(crate) fn basis(watches: &[Watch], caches: &Caches, key: &Key, plan: &Plan) -> Option<Premise> {
+    let resource = own_kind(watches)?;
+    let deletes_other = |write: &Write| {
+        matches!(write.verb, Verb::Delete { .. }) && (write.resource != *resource || write.name != key.name)
+    };
+    plan.writes.iter().any(deletes_other).then(|| match caches.metadata_of(resource, &key.namespace, &key.name) {
+        Some(object) => Premise::unchanged_metadata(resource, object),
+        None => Premise::absent(resource, &key.namespace, &key.name),
+    })
+}
+
+fn own_kind(watches: &[Watch]) -> Option<&Arc<Resource>> {
+    match &watches.iter().find(|watch| watch.is_own)?.watched {
+        Watched::Kind(resource, _) => Some(resource),
+        Watched::Every(_) => None,
+    }
 }
 
 /// Returns the keys that changes affect, each with the delay of its watch. A key may appear more than once.

@@ -1,8 +1,10 @@
 //! Writes as values: the changes that a decision requests, each with its precondition.
 
 use crate::codec;
+use crate::premise::Premise;
 use api::autoscaling::v1::Scale;
 use api::certificates::v1::CertificateSigningRequest;
+use api::core::v1::Pod;
 use api::resource::{Resource, Subresource};
 use api::{Object, ObjectExt, ObjectMeta};
 use serde::Serialize;
@@ -19,7 +21,26 @@ pub struct Write {
     /// Name of the object. Creates have one too; see the barrier in the driver.
     pub name: String,
     pub verb: Verb,
+    /// Facts about other objects that the driver confirms right before it sends the write.
+    pub premises: Vec<Premise>,
     pub(crate) is_independent: bool,
+    /// Set if a delete also applies to later versions of the object that have this membership.
+    pub(crate) membership: Option<Box<Membership>>,
+}
+
+/// The metadata by which an object belongs to its workload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Membership {
+    uid: Option<String>,
+    owners: Vec<String>,
+    labels: Option<BTreeMap<String, String>>,
+}
+
+impl Membership {
+    pub(crate) fn of(object: &ObjectMeta) -> Self {
+        let owners = object.owner_references.iter().flatten().map(|owner| owner.uid.clone()).collect();
+        Self { uid: object.uid.clone(), owners, labels: object.labels.clone() }
+    }
 }
 
 /// Change to an object, with its arguments.
@@ -132,10 +153,15 @@ impl Write {
         Self::on(object, Verb::Patch { body: json(patch), subresource: Some(Subresource::Status) })
     }
 
-    /// Deletes the object if it still has the UID of `object`.
+    /// Deletes the object if it still has the UID and the version of `object`.
     pub fn delete<T: Object>(object: &T) -> Self {
-        let uid = (!object.uid().is_empty()).then(|| object.uid().to_owned());
-        Self::on(object, Verb::Delete { uid, resource_version: None, grace_s: None, propagation: None })
+        Self::delete_metadata(T::resource(), object.metadata())
+    }
+
+    /// Deletes a workload's pod if it still has the UID, the owners and the labels of `pod`. Its status changes too often
+    /// to require its version.
+    pub fn delete_replica(pod: &Pod) -> Self {
+        Self { membership: Some(Box::new(Membership::of(&pod.metadata))), ..Self::delete(pod) }
     }
 
     /// Replaces the finalizers through the subresource `finalize` if the object still has the version of `object`.
@@ -149,14 +175,10 @@ impl Write {
         Self::on_metadata(resource, object, Verb::Patch { body, subresource: None })
     }
 
-    /// Deletes an object of any kind if it still has the UID of `object`.
+    /// Deletes an object of any kind if it still has the UID and the version of `object`.
     pub fn delete_metadata(resource: &Arc<Resource>, object: &ObjectMeta) -> Self {
-        let uid = object.uid.clone();
-        Self::on_metadata(
-            resource,
-            object,
-            Verb::Delete { uid, resource_version: None, grace_s: None, propagation: None },
-        )
+        let (uid, resource_version) = (object.uid.clone(), object.resource_version.clone());
+        Self::on_metadata(resource, object, Verb::Delete { uid, resource_version, grace_s: None, propagation: None })
     }
 
     fn on_metadata(resource: &Arc<Resource>, object: &ObjectMeta, verb: Verb) -> Self {
@@ -166,7 +188,9 @@ impl Write {
             namespace,
             name: object.name.clone().unwrap_or_default(),
             verb,
+            premises: Vec::new(),
             is_independent: false,
+            membership: None,
         }
     }
 
@@ -179,6 +203,21 @@ impl Write {
     /// may take effect, in any order. They still follow the plan's earlier writes, and precede its later ones.
     pub fn independent(self) -> Self {
         Self { is_independent: true, ..self }
+    }
+
+    /// Makes the driver send this write only if the API confirms these premises.
+    pub fn only_if(mut self, premises: impl IntoIterator<Item = Premise>) -> Self {
+        self.premises.extend(premises);
+        self
+    }
+
+    /// Lets a delete apply to any version of the object. That is right if the previous write has checked and changed the
+    /// version, or if no change could save the object.
+    pub fn in_any_version(mut self) -> Self {
+        if let Verb::Delete { resource_version, .. } = &mut self.verb {
+            *resource_version = None;
+        }
+        self
     }
 
     /// Sets the grace period of a delete.

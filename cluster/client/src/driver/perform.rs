@@ -1,4 +1,4 @@
-//! Performs one plan: its writes, the wait for the caches, and its reads.
+//! Performs one plan: the check of its premises, its writes, the wait for the caches, and its reads.
 
 use crate::barrier::{Barrier, Done, Failure, Seen};
 use crate::cache::Caches;
@@ -9,6 +9,7 @@ use crate::events::Recorder;
 use crate::fence::Rounds;
 use crate::informer::Following;
 use crate::plan::{Answers, Plan};
+use crate::premise::{Premise, Premises};
 use crate::queue::Outcome;
 use crate::reader::Reader;
 use crate::slow_start::SlowStart;
@@ -33,28 +34,33 @@ pub(super) struct Performer {
     rounds: Arc<Rounds>,
     slow_start: SlowStart,
     reader: Reader,
+    premises: Premises,
+}
+
+/// A plan with the key for which it was made.
+pub(super) struct Planned {
+    pub(super) key: Key,
+    pub(super) plan: Plan,
+    /// The state of the key's own object, if the plan deletes others.
+    pub(super) basis: Option<Premise>,
 }
 
 impl Performer {
     pub(super) fn new(client: Client, following: Following) -> Self {
-        Self { reader: Reader::new(&client), client, following, rounds: Arc::default(), slow_start: SlowStart::new() }
+        let (reader, premises) = (Reader::new(&client), Premises::new(client.clone()));
+        Self { reader, premises, client, following, rounds: Arc::default(), slow_start: SlowStart::new() }
     }
 
     /// Performs a plan's writes until one fails, and waits until everything that was written is in the caches.
-    pub(super) async fn perform(&self, controller: &'static str, key: Key, plan: Plan, recorder: &Recorder) -> Settled {
-        let work = pin!(self.perform_uncontained(controller, key.clone(), plan, recorder));
+    pub(super) async fn perform(&self, controller: &'static str, planned: Planned, recorder: &Recorder) -> Settled {
+        let key = planned.key.clone();
+        let work = pin!(self.perform_uncontained(controller, planned, recorder));
         let settled = rt::contain::wait(&key.namespace, &key.name, work).await;
         settled.unwrap_or_else(|panic| Settled { panic: Some(panic), ..Settled::new(key, Outcome::Failed) })
     }
 
-    async fn perform_uncontained(
-        &self,
-        controller: &'static str,
-        key: Key,
-        plan: Plan,
-        recorder: &Recorder,
-    ) -> Settled {
-        let Self { following, slow_start, .. } = self;
+    async fn perform_uncontained(&self, controller: &'static str, planned: Planned, recorder: &Recorder) -> Settled {
+        let (Self { following, slow_start, premises, .. }, Planned { key, plan, basis }) = (self, planned);
         let random = rt::random::stream("barrier");
         let mut barrier = Barrier::new(self.client.clone(), Arc::clone(&self.rounds), following.clone(), random);
         let name = key.to_string();
@@ -62,6 +68,7 @@ impl Performer {
         let send = |index: usize| {
             let (barrier, name, write) = (barrier.fork(), name.as_str(), &plan.writes[index]);
             async move {
+                premises.confirm(&write.premises).await?;
                 mark::effect(controller, name, index as u64, true);
                 let result = barrier.perform(write).await;
                 mark::effect(controller, name, index as u64, false);
@@ -69,7 +76,11 @@ impl Performer {
             }
         };
         let mut seen: Vec<Seen> = Vec::new();
-        for (index, result) in slow_start.perform(&plan.writes, send).await {
+        let results = match premises.confirm(basis.as_slice()).await {
+            Ok(()) => slow_start.perform(&plan.writes, send).await,
+            Err(failure) => vec![(0, Err(failure))],
+        };
+        for (index, result) in results {
             seen.extend(settled.record(&plan.writes[index], result));
         }
         let whole = matches!(settled.outcome, Outcome::Done(_) | Outcome::Again) && !settled.stale;

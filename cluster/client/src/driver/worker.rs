@@ -1,14 +1,14 @@
 //! The task of one controller: queues the keys that changes affect, plans those that are due, and starts the plans.
 
 use super::Shared;
-use super::perform::{Performer, Settled, after};
+use super::perform::{Performer, Planned, Settled, after};
 use crate::audit::{Overlooked, overlooked};
 use crate::batching::Batching;
 use crate::cache::Caches;
 use crate::changes::Change;
 use crate::clock::{Clock, Now};
 use crate::containment::{Containment, STUCK};
-use crate::controller::{Controller, Key, Watch, affected_keys, object_of};
+use crate::controller::{Controller, Key, Watch, affected_keys, basis, object_of};
 use crate::events::Recorder;
 use crate::informer::{Following, Subscription};
 use crate::plan::{Note, Plan, Waiting};
@@ -188,7 +188,10 @@ impl Worker {
             };
             crate::metrics::dequeued(self.performer.client.metrics(), self.name, now.monotonic - due);
             match self.plan(&key, &caches, now) {
-                Ok(plan) => self.start(key, plan, sender.clone(), now.monotonic),
+                Ok(plan) => {
+                    let basis = basis(&self.watches, &caches, &key, &plan);
+                    self.start(Planned { key, plan, basis }, sender.clone(), now.monotonic);
+                }
                 Err(outcome) => lock(&self.work).queue.done(&key, outcome, now.monotonic),
             }
         }
@@ -218,15 +221,15 @@ impl Worker {
         Ok(plan)
     }
 
-    fn start(&mut self, key: Key, plan: Plan, sender: mpsc::Sender<Settled>, now: Duration) {
+    fn start(&mut self, planned: Planned, sender: mpsc::Sender<Settled>, now: Duration) {
+        let key = planned.key.clone();
         // Reads have their own limits.
-        if !plan.is_empty() || !plan.needs.is_empty() {
+        if !planned.plan.is_empty() || !planned.plan.needs.is_empty() {
             self.slots.take(key.clone(), now);
         }
         let (name, performer, recorder) = (self.name, Arc::clone(&self.performer), self.recorder.clone());
-        let performed = key.clone();
         // Sending fails only if the worker is gone.
-        let task = async move { drop(sender.send(performer.perform(name, performed, plan, &recorder).await).await) };
+        let task = async move { drop(sender.send(performer.perform(name, planned, &recorder).await).await) };
         self.performing.insert(key, rt::task::spawn("perform", task).abort_on_drop());
     }
 

@@ -7,8 +7,8 @@ use api::{ObjectExt, ObjectMeta, Status};
 use client::leader::LeaderHandle;
 use client::leader::LeaseTiming;
 use client::{
-    Caches, Controller, DriverConfig, DriverHandle, Key, LeaseConfig, ListOptions, Now, Plan, Row, Term, Watch, Write,
-    run_controllers,
+    Caches, Controller, DriverConfig, DriverHandle, Key, LeaseConfig, ListOptions, Now, Plan, Premise, Row, Term,
+    Watch, Write, run_controllers,
 };
 use mockapi::{Api, Fault, until};
 use rt::task::AbortOnDrop;
@@ -45,7 +45,7 @@ fn reconcile(caches: &Caches, key: &Key, _now: Now) -> Plan {
         }
     }
     for pod in there.iter().skip(usize::try_from(wanted).unwrap_or_default()) {
-        plan.writes.push(Write::delete(&***pod));
+        plan.writes.push(Write::delete_replica(pod));
     }
     if !plan.is_empty() {
         plan.note(&**set, "SuccessfulScale", "it has what it wants");
@@ -489,4 +489,57 @@ fn a_kind_that_cannot_be_listed_stops_only_its_own_controllers() {
         let _driver = start(&api, "host-1", vec![Box::new(blocked), row()]);
         until("one pod", || pods(&api) == 1).await;
     });
+}
+
+/// Starts a driver, and keeps all further events of a resource from it once it is idle.
+async fn start_stale(api: &Api, row: Box<dyn Controller>, resource: &str) -> AbortOnDrop<()> {
+    let (handle, driver) = start(api, "host-1", vec![row]);
+    until("informers", || handle.following().is_some()).await;
+    rt::time::sleep(Duration::from_secs(1)).await;
+    api.state().held_back = Some(resource.to_owned());
+    driver
+}
+
+#[test]
+fn a_stale_cache_deletes_nothing() {
+    fn collect(caches: &Caches, key: &Key, _now: Now) -> Plan {
+        let orphan = caches.get::<Pod>(&key.namespace, &key.name).filter(|_| caches.all::<ReplicaSet>().count() == 0);
+        let owner = |pod: &Pod| Premise::gone(ReplicaSet::resource(), "default", "web", &pod.owners()[0].uid);
+        Plan::writes(orphan.map(|pod| Write::delete(&**pod).only_if([owner(pod)])).into_iter().collect())
+    }
+    let watches = || vec![Watch::own::<Pod>(), Watch::lookup::<ReplicaSet>()];
+    for is_collector in [false, true] {
+        block_on(async {
+            let api = Api::start().await;
+            let collector = Box::new(Row { name: "collector", watches, reconcile: collect });
+            let early = (!is_collector).then(|| api.write("POST", SETS, &set(0)));
+            let _driver = start_stale(&api, if is_collector { collector } else { row() }, "replicasets").await;
+            let owner = early.unwrap_or_else(|| api.write("POST", SETS, &set(0)));
+            scale(&api, 1);
+            let owners = [serde_json::from_value::<ReplicaSet>(owner).unwrap().controller_ref()];
+            api.fault(&format!("GET {SETS}/web"), Fault::Answer(404, -1));
+            let metadata = json!({"name": "web-0", "namespace": "default", "ownerReferences": owners});
+            api.write("POST", PODS, &json!({"metadata": metadata}));
+            until("two reads of the set", || api.count(&format!("GET {SETS}/web")) == 2).await;
+            rt::time::sleep(Duration::from_secs(1)).await;
+            assert_eq!(api.count("DELETE"), 0);
+        });
+    }
+}
+
+#[test]
+fn a_replica_is_deleted_whatever_its_status_but_not_after_it_has_left_its_set() {
+    let changes = [json!({"status": {"phase": "Running"}}), json!({"metadata": {"labels": {"debug": "yes"}}})];
+    for (change, left) in changes.into_iter().zip([0, 1]) {
+        block_on(async {
+            let api = Api::start().await;
+            api.write("POST", SETS, &set(1));
+            let _driver = start_stale(&api, row(), "pods").await;
+            api.write("PATCH", &format!("{PODS}/web-0"), &change);
+            scale(&api, 0);
+            until("a delete", || api.count("DELETE") > 0).await;
+            rt::time::sleep(Duration::from_secs(1)).await;
+            assert_eq!(pods(&api), left, "{change}");
+        });
+    }
 }

@@ -3,7 +3,7 @@
 use crate::pod;
 use api::core::v1::{Pod, PodCondition};
 use api::{ObjectExt, Timestamp};
-use client::Write;
+use client::{Premise, Write};
 
 const DISRUPTION_TARGET: &str = "DisruptionTarget";
 
@@ -29,13 +29,11 @@ pub(crate) fn mark_disrupted(pod: &mut Pod, reason: &str, message: &str, now: Ti
     true
 }
 
-/// Creates the writes that mark a pod as disrupted and then delete it, if it is still the same pod.
-pub(crate) fn evict(pod: &Pod, reason: &str, message: &str, now: Timestamp) -> Vec<Write> {
-    let mut marked = pod.clone();
-    let mut writes = Vec::new();
-    if mark_disrupted(&mut marked, reason, message, now) {
-        writes.push(Write::update_status(&marked));
+/// Creates the writes that store the status of `marked`, if there is one, and then `delete` the pod. The first one checks
+/// the pod's version, and the `cause` in its node.
+pub(crate) fn mark_and_delete(marked: Option<&Pod>, delete: Write, cause: Option<Premise>) -> Vec<Write> {
+    match marked {
+        Some(marked) => vec![Write::update_status(marked).only_if(cause), delete.in_any_version()],
+        None => vec![delete.only_if(cause)],
     }
-    writes.push(Write::delete(pod));
-    writes
 }

@@ -212,6 +212,10 @@ impl Fake {
 
     /// Performs a single write.
     pub(crate) fn write(&mut self, write: &Write) -> Result<(), String> {
+        let found = |it: &client::Premise| self.caches.metadata_of(&it.resource, &it.namespace, &it.name);
+        if !write.premises.iter().all(|premise| premise.holds(found(premise))) {
+            return Err("Conflict: premise".to_owned());
+        }
         let fake = self;
         api::with_every_kind!(perform_any, fake, write);
         Err(format!("{} is not served", write.resource.kind))

@@ -11,7 +11,7 @@ use crate::issuer::SignToken;
 use crate::lag;
 use api::core::v1::{Secret, ServiceAccount};
 use api::{ByteString, ObjectExt};
-use client::{By, Caches, Controller, Key, Now, Plan, Watch, Write};
+use client::{By, Caches, Controller, Key, Now, Plan, Premise, Watch, Write};
 use std::sync::Arc;
 
 const TYPE: &str = "kubernetes.io/service-account-token";
@@ -77,7 +77,12 @@ fn plan(secret: &Secret, account: Option<&ServiceAccount>, root_ca: &str, sign: 
     let uid = secret.annotations().get(ACCOUNT_UID).map(String::as_str).unwrap_or_default();
     let Some(account) = account.filter(|account| uid.is_empty() || uid == account.uid()) else {
         mark::sometimes!("token of a deleted service account removed");
-        return Plan::write(Write::delete(secret));
+        let (accounts, namespace, name) = (ServiceAccount::resource(), secret.namespace(), account_of(secret));
+        let cause = match uid {
+            "" => Premise::absent(accounts, namespace, name),
+            uid => Premise::gone(accounts, namespace, name, uid),
+        };
+        return Plan::write(Write::delete(secret).only_if([cause]));
     };
     let has =
         |key: &str| secret.data.as_ref().and_then(|data| data.get(key)).map(|value| &*value.0).unwrap_or_default();

@@ -157,7 +157,7 @@ impl Performer {
             if matches!(marked, WriteResult::Failed) {
                 return Ok(Outcome::Failed);
             }
-            match self.effect(victim, index + 1, &Write::delete(&*victim.pod)).await {
+            match self.effect(victim, index + 1, &Write::delete(&*victim.pod).in_any_version()).await {
                 Ok(()) => self.record(pod, &writes::note_preempted(victim, pod, &preemption.node)),
                 Err(error) if error.is_stale_fence() => return Err(Deposed),
                 // The victim is gone, or another pod has its name now.

@@ -241,9 +241,11 @@ impl State {
         }
         let (resource, namespace, name, _) = parse(path);
         if !name.is_empty() {
+            let mut missing = status(404, "NotFound");
+            missing["details"] = json!({"name": name});
             return match self.objects.get(&(resource, namespace, name)) {
                 Some(object) => full_response(200, object),
-                None => full_response(404, &status(404, "NotFound")),
+                None => full_response(404, &missing),
             };
         }
         if parameter(query, "resourceVersion").parse().is_ok_and(|asked: i64| asked > self.revision) {
@@ -310,8 +312,8 @@ impl State {
             (_, None) => return (404, status(404, "NotFound")),
             ("POST", Some(_)) => return (201, json!({"kind": "Status", "status": "Success"})),
             ("DELETE", Some(object)) => {
-                let uid = &body["preconditions"]["uid"];
-                if !uid.is_null() && *uid != object["metadata"]["uid"] {
+                let mut preconditions = body["preconditions"].as_object().into_iter().flatten();
+                if preconditions.any(|(field, value)| *value != object["metadata"][field]) {
                     return (409, status(409, "Conflict"));
                 }
                 ("DELETED", object)

@@ -23,7 +23,7 @@ use api::apps::v1::{ControllerRevision, DaemonSet, DaemonSetSpec, DaemonSetStatu
 use api::core::v1::{Node, Pod};
 use api::{Object, ObjectExt, Timestamp, selector};
 use backoff::Backoff;
-use client::{Caches, Controller, Key, Now, Plan, Watch, Write};
+use client::{Caches, Controller, Key, Now, Plan, Premise, Watch, Write};
 use nodes::{Fit, Place};
 use std::collections::BTreeMap;
 use steps::Step;
@@ -167,10 +167,21 @@ impl View<'_> {
                 let (pod, node) = (Key::of(*failed), place.node);
                 let message = format!("Found failed daemon pod {pod} on node {node}, will try to kill it");
                 plan.warn(self.set, "FailedDaemonPod", message);
-                plan.writes.push(Write::delete(*failed).independent());
+                plan.writes.push(Write::delete_replica(failed).independent());
             } else {
                 plan.requeue(wait);
             }
+        }
+    }
+
+    /// Returns the state of a pod's node, if that is the reason to delete the pod.
+    fn unfit_node(&self, caches: &Caches, pod: &Pod) -> Option<Premise> {
+        let name = nodes::target(pod)?;
+        let place = &self.places[self.places.binary_search_by_key(&name, |place| place.node).ok()?];
+        match place.fit {
+            Fit::Unfit => caches.get::<Node>("", name).map(|node| Premise::unchanged(&**node)),
+            Fit::Missing => Some(Premise::absent(Node::resource(), "", name)),
+            Fit::Wanted | Fit::Tolerated => None,
         }
     }
 
@@ -180,7 +191,7 @@ impl View<'_> {
         for step in steps.iter().take(burst()) {
             match step {
                 Step::Delete(pod) => {
-                    plan.writes.push(Write::delete(*pod).independent());
+                    plan.writes.push(Write::delete_replica(pod).only_if(self.unfit_node(caches, pod)).independent());
                     plan.note(set, "SuccessfulDelete", format!("Deleted pod: {}", pod.name()));
                 }
                 Step::CreateOn(node) => {

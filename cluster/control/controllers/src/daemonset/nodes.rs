@@ -39,7 +39,7 @@ pub(super) enum Fit {
     Missing,
 }
 
-/// Returns an entry for each node that exists or has pods of the set.
+/// Returns an entry for each node that exists or has pods of the set, in order of name.
 pub(super) fn places<'a>(caches: &'a Caches, template: &PodTemplateSpec, pods: &'a [Arc<Pod>]) -> Vec<Place<'a>> {
     let Some(spec) = &template.spec else { return Vec::new() };
     let (required, tolerations) = (NodeRequirement::of_pod(spec), tolerations(spec));
@@ -83,7 +83,7 @@ pub(super) fn pin(spec: &mut PodSpec, node: &str) {
 }
 
 /// Returns the node that a pod is bound or pinned to.
-fn target(pod: &Pod) -> Option<&str> {
+pub(super) fn target(pod: &Pod) -> Option<&str> {
     let spec = pod.spec.as_ref()?;
     spec.node_name.as_deref().or_else(|| {
         let affinity = spec.affinity.as_ref()?.node_affinity.as_ref()?;

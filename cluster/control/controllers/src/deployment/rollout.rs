@@ -116,8 +116,7 @@ impl Rollout<'_> {
     /// Deletes old ReplicaSets beyond the history limit, but only if they are still as they were read: without pods.
     pub(super) fn clean_up(&mut self) {
         for old in sets::surplus(&self.old, self.wanted.history_limit) {
-            let delete = client::Write::delete(&*old.set).with_version(old.set.resource_version());
-            self.cleanup.push(delete);
+            self.cleanup.push(client::Write::delete(&*old.set));
         }
     }
 }

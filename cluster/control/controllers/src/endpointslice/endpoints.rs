@@ -83,7 +83,7 @@ fn without_service(left: &Endpoints, known: i64) -> Plan {
         return Plan::nothing();
     }
     if left.resource_version().parse::<i64>().is_ok_and(|version| version <= known) {
-        return Plan::write(Write::delete(left).with_version(left.resource_version()));
+        return Plan::write(Write::delete(left));
     }
     lag::wait_for([Service::resource().clone()], left.resource_version().parse().unwrap_or_default())
 }

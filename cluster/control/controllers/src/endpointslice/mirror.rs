@@ -9,7 +9,7 @@ use crate::name::Names;
 use api::core::v1::{EndpointAddress, Endpoints, Service};
 use api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use api::{ObjectExt, ObjectMeta};
-use client::{Caches, Key, Now, Plan, Watch, Write};
+use client::{Caches, Key, Now, Plan, Premise, Watch, Write};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -54,11 +54,15 @@ pub(super) fn reconcile(caches: &Caches, key: &Key, _now: Now) -> Plan {
     let endpoints = caches.get::<Endpoints>(&key.namespace, &key.name);
     let (Some(service), Some(endpoints)) = (service, endpoints) else {
         let known = caches.revision(Service::resource()).min(caches.revision(Endpoints::resource()));
-        return slices::plan_without_service(&slices, known);
+        let missing = if service.is_none() { Service::resource() } else { Endpoints::resource() };
+        let mut plan = slices::plan_without_service(&slices, known);
+        plan.writes.iter_mut().for_each(|it| it.premises.push(Premise::absent(missing, &key.namespace, &key.name)));
+        return plan;
     };
     let skipped = endpoints.labels().get(SKIPPED).is_some_and(|skipped| skipped == "true");
     if endpoint::has_selector(service) || skipped || endpoints.annotations().contains_key(LOCK) {
-        return Plan { writes: slices.iter().map(|slice| Write::delete(&**slice)).collect(), ..Plan::default() };
+        let premises = || [Premise::unchanged(&**service), Premise::unchanged(&**endpoints)];
+        return Plan::writes(slices.iter().map(|slice| Write::delete(&**slice).only_if(premises())).collect());
     }
     let closing = is_closing(caches, service) || endpoints.is_terminating();
     let mut names = Names::new(endpoints.name(), endpoints.uid(), caches.revision(EndpointSlice::resource()));

@@ -81,7 +81,7 @@ pub(super) fn plan_without_service(slices: &[Arc<EndpointSlice>], known: i64) ->
     for slice in slices {
         // A slice is newer than its Service, so only a cache newer than the slice proves that the Service is gone.
         if slice.resource_version().parse::<i64>().is_ok_and(|version| version <= known) {
-            plan.writes.push(Write::delete(&**slice).with_version(slice.resource_version()));
+            plan.writes.push(Write::delete(&**slice));
         } else {
             mark::sometimes!("a slice was seen before its service");
             plan.needs.push((Arc::clone(Service::resource()), slice.resource_version().parse().unwrap_or_default()));

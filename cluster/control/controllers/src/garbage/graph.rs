@@ -3,7 +3,7 @@
 use api::ObjectMeta;
 use api::meta::v1::OwnerReference;
 use api::resource::Resource;
-use client::Caches;
+use client::{Caches, Premise};
 use std::sync::Arc;
 
 /// Finalizer of an object that waits until its blocking dependents are deleted.
@@ -105,6 +105,20 @@ pub(super) fn owner(caches: &Caches, item: Item<'_>, reference: &OwnerReference)
         None if known < item.revision() => Owner::Unsure,
         None if resource.namespaced && caches.has_uid(resource, &reference.uid) => Owner::Misplaced,
         None => Owner::Absent,
+    }
+}
+
+/// Returns what the API has to confirm before `item` loses an owner in this state. An owner whose kind is no longer
+/// served cannot be read, but its deletion was observed.
+pub(super) fn premise(caches: &Caches, item: Item<'_>, reference: &OwnerReference, owner: Owner) -> Option<Premise> {
+    let resource = resource_of(caches, reference)?;
+    let namespace = if resource.namespaced { item.namespace() } else { "" };
+    match owner {
+        Owner::Absent => Some(Premise::gone(resource, namespace, &reference.name, &reference.uid)),
+        Owner::Waiting => {
+            Some(Premise::unchanged_metadata(resource, caches.metadata_of(resource, namespace, &reference.name)?))
+        }
+        Owner::Solid | Owner::Unsure | Owner::Foreign | Owner::Misplaced => None,
     }
 }
 

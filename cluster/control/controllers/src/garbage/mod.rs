@@ -11,8 +11,8 @@
 //! The caches index objects by their owners' UIDs, so the cost of a change does not grow with the cluster.
 //!
 //! **Invariant:** an object with a live owner is never deleted. An owner counts as absent only in a cache that is at
-//! least as new as the dependent (`graph::owner`), and the delete only succeeds for the version that was checked
-//! (`a_stale_cache_causes_no_deletion`).
+//! least as new as the dependent (`graph::owner`), the API has to confirm that, and the delete only succeeds for the
+//! version that was checked (`a_stale_cache_causes_no_deletion`).
 
 mod graph;
 
@@ -170,6 +170,7 @@ fn check_owners(caches: &Caches, item: Item<'_>) -> Plan {
         let kinds = unsure.filter_map(|(owner, _)| graph::resource_of(caches, owner)).cloned();
         return lag::wait_for(kinds, item.revision());
     }
+    let premises = owners.iter().filter_map(|(reference, owner)| graph::premise(caches, item, reference, *owner));
     if any(&[Owner::Foreign]) {
         // If an owner is deleted before the first list of its kind, no change reports it.
         plan.requeue(lag::POLL);
@@ -179,7 +180,7 @@ fn check_owners(caches: &Caches, item: Item<'_>) -> Plan {
             mark::sometimes!("an object keeps some of its owners");
             let stay = |(_, owner): &&(&OwnerReference, Owner)| matches!(owner, Owner::Solid | Owner::Foreign);
             let rest = owners.iter().filter(stay).map(|(reference, _)| (*reference).clone()).collect();
-            plan.writes.push(set_owners(item, rest));
+            plan.writes.push(set_owners(item, rest).only_if(premises));
         }
         return plan;
     }
@@ -202,7 +203,7 @@ fn check_owners(caches: &Caches, item: Item<'_>) -> Plan {
                 return plan;
             }
         }
-        plan.writes.push(delete(item, Propagation::Foreground));
+        plan.writes.push(delete(item, Propagation::Foreground).only_if(premises));
         return plan;
     }
     // An existing finalizer determines how the object's own dependents are treated.
@@ -213,13 +214,13 @@ fn check_owners(caches: &Caches, item: Item<'_>) -> Plan {
     } else {
         Propagation::Background
     };
-    plan.writes.push(delete(item, policy));
+    plan.writes.push(delete(item, policy).only_if(premises));
     plan
 }
 
 /// Deletes the object if it still has the version that was checked. Adding an owner would have changed the version.
 fn delete(item: Item<'_>, policy: Propagation) -> Write {
-    Write::delete_metadata(item.resource, item.metadata).with_version(item.version()).with_propagation(policy)
+    Write::delete_metadata(item.resource, item.metadata).with_propagation(policy)
 }
 
 fn set_owners(item: Item<'_>, owners: Vec<OwnerReference>) -> Write {

@@ -272,6 +272,10 @@ fn a_stale_cache_causes_no_deletion() {
         "[delete pods default/p1 Delete { uid: Some(\"p1-uid\"), resource_version: Some(\"2\"), grace_s: None, propagation: Some(Background) }]"
     ]
     .assert_eq(&format!("{:?}", plan.writes));
+    // The cache is wrong, and the owner exists.
+    let mut fake = world("p1 < r1");
+    put(&mut fake, "r1");
+    assert!(fake.perform(&plan).is_err());
     // Another owner was added since, so the delete, which names the old version, has to fail.
     let mut fake = world("p1 < r1");
     put(&mut fake, "r2");

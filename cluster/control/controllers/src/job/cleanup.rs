@@ -48,9 +48,7 @@ fn expire(caches: &Caches, key: &Key, now: Now) -> Plan {
     {
         let wait = wall::wait(since.0, ttl_s.into(), now.wall);
         if wait.is_zero() {
-            // A later version may have a longer time to live.
-            let delete = Write::delete(&**job).with_version(job.resource_version());
-            plan.writes.push(delete.with_propagation(Propagation::Foreground));
+            plan.writes.push(Write::delete(&**job).with_propagation(Propagation::Foreground));
         } else {
             plan.requeue(wait);
         }

@@ -51,7 +51,9 @@ pub(super) fn plan(view: &View<'_>, tally: &Tally<'_>, plan: &mut Plan) {
 }
 
 pub(super) fn delete(view: &View<'_>, pod: &Pod, plan: &mut Plan) {
-    plan.writes.push(Write::delete(pod).independent());
+    let loses_finalizer = plan.writes.iter().any(|write| write.name == pod.name() && write.resource.is::<Pod>());
+    let delete = if loses_finalizer { Write::delete(pod).in_any_version() } else { Write::delete_replica(pod) };
+    plan.writes.push(delete.independent());
     plan.note(view.job, "SuccessfulDelete", format!("Deleted pod: {}", pod.name()));
 }
 

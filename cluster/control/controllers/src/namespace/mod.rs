@@ -110,7 +110,7 @@ fn empty(
             remaining.note(resource, metadata);
         } else if plan.writes.len() < rt::knob("deletes per plan", MAX_DELETES_PER_PLAN, 1) {
             let delete = Write::delete_metadata(resource, metadata).with_propagation(Propagation::Background);
-            plan.writes.push(delete.independent());
+            plan.writes.push(delete.in_any_version().independent());
         }
     }
     any

@@ -15,7 +15,7 @@ use crate::taints::{self, NO_EXECUTE, NO_SCHEDULE, OUT_OF_SERVICE};
 use crate::{Config, disruption_target, lag, pod};
 use api::core::v1::{Node, Pod};
 use api::{ObjectExt, is_node_ready};
-use client::{By, Caches, Controller, Key, Now, Plan, Watch, Write};
+use client::{By, Caches, Controller, Key, Now, Plan, Premise, Watch, Write};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,7 +124,7 @@ fn plan(pod: &Pod, node: Option<&Node>, missing: Option<Duration>, known: i64, n
     }
     if pod.is_terminating() && pod::node(pod).is_empty() {
         mark::sometimes!("a pod ended before it was bound");
-        plan.writes = force(pod, None, now);
+        plan.writes = force(pod, None, None, now);
     } else if let Some(missing) = missing {
         if missing < QUARANTINE {
             plan.wait(format!("node {} has been missing for {} s", pod::node(pod), missing.as_secs()));
@@ -134,19 +134,19 @@ fn plan(pod: &Pod, node: Option<&Node>, missing: Option<Duration>, known: i64, n
             plan.requeue(lag::RETRY);
         } else {
             mark::sometimes!("a pod's node is gone");
-            plan.writes = force(pod, Some("PodGC: node no longer exists"), now);
+            let cause = Premise::absent(Node::resource(), "", pod::node(pod));
+            plan.writes = force(pod, Some(cause), Some("PodGC: node no longer exists"), now);
         }
     } else if pod.is_terminating() && node.is_some_and(|node| is_out_of_service(node) && !is_node_ready(node)) {
         mark::sometimes!("a pod cannot end on a node out of service");
-        plan.writes = force(pod, None, now);
+        plan.writes = force(pod, node.map(Premise::unchanged), None, now);
     }
     plan
 }
 
 /// Marks a pod as failed, unless it has terminated, and deletes it without a grace period.
-fn force(pod: &Pod, disrupted: Option<&str>, now: Now) -> Vec<Write> {
-    let mut writes = Vec::new();
-    if !pod::is_terminal(pod) {
+fn force(pod: &Pod, cause: Option<Premise>, disrupted: Option<&str>, now: Now) -> Vec<Write> {
+    let failed = (!pod::is_terminal(pod)).then(|| {
         let mut failed = pod.clone();
         let status = failed.status.get_or_insert_default();
         status.phase = Some("Failed".to_owned());
@@ -154,10 +154,9 @@ fn force(pod: &Pod, disrupted: Option<&str>, now: Now) -> Vec<Write> {
         if let Some(message) = disrupted {
             disruption_target::mark_disrupted(&mut failed, "DeletionByPodGC", message, now.wall);
         }
-        writes.push(Write::update_status(&failed));
-    }
-    writes.push(Write::delete(pod).with_grace(0));
-    writes
+        failed
+    });
+    disruption_target::mark_and_delete(failed.as_ref(), Write::delete(pod).with_grace(0), cause)
 }
 
 /// Deletes terminated pods beyond the `threshold`.

@@ -145,7 +145,7 @@ fn scale<S: Replicated>(set: &S, view: &ReplicaSetView<'_>, now: Timestamp, plan
     }
     if have > wanted {
         for pod in rank::first(&view.active, &(view.on_node)(), now, (have - wanted).min(burst())) {
-            plan.writes.push(Write::delete(&*pod).independent());
+            plan.writes.push(Write::delete_replica(&pod).independent());
             plan.note(set, "SuccessfulDelete", format!("Deleted pod: {}", pod.name()));
         }
     }

@@ -7,7 +7,7 @@ use crate::owner;
 use api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, PodSpec, Volume};
 use api::meta::v1::OwnerReference;
 use api::{ObjectExt, ObjectMeta};
-use client::{Plan, Write};
+use client::{Plan, Premise, Write};
 
 /// Returns each template with the name of its claim for an ordinal.
 fn templates<'a>(view: &'a View<'_>, ordinal: i64) -> impl Iterator<Item = (&'a PersistentVolumeClaim, String)> {
@@ -72,9 +72,11 @@ pub(super) fn set_owners(view: &View<'_>, plan: &mut Plan) {
             plan.warn(view.set, "ConflictingController", message);
         }
         if !claim.owners().iter().filter(|owner| is_ours(owner)).eq(&wanted) {
+            // An owner decides the fate of the claim's data.
+            let policy = wanted.is_some().then(|| Premise::unchanged(view.set));
             let others = claim.owners().iter().filter(|owner| !is_ours(owner)).cloned();
             let patch = ObjectMeta { owner_references: Some(others.chain(wanted).collect()), ..ObjectMeta::default() };
-            plan.writes.push(patch_metadata(&**claim, patch));
+            plan.writes.push(patch_metadata(&**claim, patch).only_if(policy));
         }
     }
 }

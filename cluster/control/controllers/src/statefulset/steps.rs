@@ -150,7 +150,7 @@ fn is_stuck(view: &View<'_>, pod: &Pod) -> bool {
 }
 
 fn delete(view: &View<'_>, pod: &Pod, plan: &mut Plan) {
-    plan.writes.push(Write::delete(pod));
+    plan.writes.push(Write::delete_replica(pod));
     let message = format!("Delete Pod {} in StatefulSet {} successful", pod.name(), view.set.name());
     plan.note(view.set, "SuccessfulDelete", message);
 }

@@ -11,7 +11,7 @@
 //! from other clocks, which may be ahead, so the period starts at the latest when this controller sees the pod under
 //! the taint.
 //!
-//! **Invariant:** a pod is deleted only if the taint exists in the caches used for the decision, and only with the UID
+//! **Invariant:** a pod is deleted only if the API confirms the node's taints, and only with the UID that was
 //! seen (`the_delete_names_the_pod_that_was_seen`).
 
 use crate::taints::{self, NO_EXECUTE};
@@ -19,7 +19,7 @@ use crate::{disruption_target, pod};
 use api::core::v1::{Node, Pod, Taint};
 use api::matching::tolerates;
 use api::{ObjectExt, SignedDuration, Timestamp};
-use client::{Caches, Controller, Key, Now, Plan, Watch};
+use client::{Caches, Controller, Key, Now, Plan, Premise, Watch, Write};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ impl Controller for TaintEviction {
             |seen: &Duration| now.wall.saturating_sub(now.monotonic.saturating_sub(*seen)).unwrap_or(now.wall);
         let taints = seen.iter().map(|(taint, seen)| (taint, by_wall(seen)));
         let deadline = if pod::is_active(pod) { deadline(pod, taints) } else { Deadline::Never };
-        let mut plan = plan(pod, deadline, now.wall);
+        let mut plan = plan(pod, node, deadline, now.wall);
         match deadline {
             Deadline::Never => {
                 if self.waiting.remove(key).is_some_and(|waiting| waiting.uid == pod.uid()) && pod::is_active(pod) {
@@ -139,7 +139,7 @@ pub fn deadline<'a>(pod: &Pod, taints: impl IntoIterator<Item = (&'a Taint, Time
 }
 
 /// Plans what to do about a pod with this deadline.
-pub fn plan(pod: &Pod, deadline: Deadline, now: Timestamp) -> Plan {
+fn plan(pod: &Pod, node: &Node, deadline: Deadline, now: Timestamp) -> Plan {
     let mut plan = Plan::nothing();
     match deadline {
         Deadline::Never => return plan,
@@ -153,7 +153,10 @@ pub fn plan(pod: &Pod, deadline: Deadline, now: Timestamp) -> Plan {
         Deadline::Now => mark::sometimes!("a taint is not tolerated"),
     }
     const MESSAGE: &str = "Taint manager: deleting due to NoExecute taint";
-    plan.writes = disruption_target::evict(pod, "DeletionByTaintManager", MESSAGE, now);
+    let mut marked = pod.clone();
+    let marked =
+        disruption_target::mark_disrupted(&mut marked, "DeletionByTaintManager", MESSAGE, now).then_some(&marked);
+    plan.writes = disruption_target::mark_and_delete(marked, Write::delete(pod), Some(Premise::unchanged(node)));
     let message = format!("Marking for deletion Pod {}/{}", pod.namespace(), pod.name());
     plan.note(pod, "TaintManagerEviction", message);
     plan
