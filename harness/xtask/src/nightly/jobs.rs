@@ -174,7 +174,7 @@ pub const JOBS: &[Job] = &[
         about: "Upgrades a cluster under load from the last release, or from the program in SEAWORTHY_OLD",
         prepare: &[r#"if [ -z "${SEAWORTHY_OLD:-}" ]; then
       rm -rf "$JOBS/old" && git clone --quiet --shared --no-checkout . "$JOBS/old" && cd "$JOBS/old"
-      git checkout --quiet 06bb7865 && cargo build --locked --profile {{release|dev}} --bin seaworthy
+      git checkout --quiet 3029a798 && cargo build --locked --profile {{release|dev}} --bin seaworthy
     fi"#],
         steps: &[r#"export SEAWORTHY_OLD=${SEAWORTHY_OLD:-$JOBS/old/target/{{release|debug}}/seaworthy}
     cargo test -p seaworthy --test integration -- --ignored --nocapture upgrade::"#],
