@@ -22,6 +22,8 @@ use std::collections::BTreeSet;
 
 pub(crate) const KEYRING_FILE: &str = "keys.json";
 const KEY_FILE: &str = "encryption-keys";
+/// Start of the first line of a custom key file.
+const HEADER: &str = "# Written by seaworthy for --encryption-key-file";
 const AUTHORITY_FILE: &str = "authority.pem";
 /// File with the administrator's token.
 pub(crate) const TOKEN_FILE: &str = "token";
@@ -83,6 +85,16 @@ impl KeyFiles {
         // The next start may have another working directory.
         let absolute = |file: String| rt::process::absolute(&file).map_err(|error| IdentityError::Io { file, error });
         Ok(Self { dir: dir.clone(), key_file: key_file.map(str::to_owned).or(remembered).map(absolute).transpose()? })
+    }
+
+    /// Returns the path of the data directory.
+    pub(crate) fn data_dir(&self) -> &str {
+        self.dir.path()
+    }
+
+    /// Returns the file of the encryption keys, unless it is the default one.
+    pub(crate) fn key_file(&self) -> Option<&str> {
+        self.key_file.as_deref()
     }
 
     /// Returns the keyring of a starting server, or a new one for a new directory. It may lack its encryption keys.
@@ -176,7 +188,12 @@ impl KeyFiles {
             let bytes = files::peek(file).await.map_err(|error| IdentityError::Io { file: file.clone(), error })?;
             let text =
                 String::from_utf8(bytes.unwrap_or_default()).map_err(|_| IdentityError::NotKeyFile(file.clone()))?;
-            for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            let lines = || text.lines().map(str::trim).filter(|line| !line.is_empty());
+            // Nothing shows that a file of only comments is meant for keys, and it would be replaced.
+            if lines().all(|line| line.starts_with('#')) && lines().any(|line| !line.starts_with(HEADER)) {
+                return Err(IdentityError::NotKeyFile(file.clone()));
+            }
+            for line in lines().filter(|line| !line.starts_with('#')) {
                 hex::decode_to_slice(line, &mut [0; 32]).map_err(|_| IdentityError::NotKeyFile(file.clone()))?;
                 keys.push(line.to_owned());
             }
@@ -193,10 +210,7 @@ impl KeyFiles {
 
     /// Returns the first line of a custom key file.
     fn header(&self) -> String {
-        self.key_file
-            .as_ref()
-            .map(|file| format!("# Written by seaworthy for --encryption-key-file {file:?}.\n"))
-            .unwrap_or_default()
+        self.key_file.as_ref().map(|file| format!("{HEADER} {file:?}.\n")).unwrap_or_default()
     }
 
     fn key_path(&self) -> String {

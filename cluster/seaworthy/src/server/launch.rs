@@ -120,8 +120,9 @@ impl Launch<'_> {
 
         let tls_names = self.names.iter().filter(|name| *name != host(&self.known.own.api)).cloned().collect();
         let origin = Origin { is_up: self.purpose == Purpose::Up, server: self.known.own, ranges: self.known.ranges };
-        let snapshots = Snapshots::new(Source { store: backend.store(), shared: shared.clone(), origin });
-        tasks.extend(self.options.snapshots.clone().map(|schedule| snapshots.schedule(schedule, bucket)));
+        let source = Source { store: backend.store(), shared: shared.clone(), origin };
+        let snapshots = Snapshots::new(source, self.options.snapshots.clone());
+        tasks.push(snapshots.schedule(bucket));
         areas.add("snapshot", snapshots);
 
         tasks.push(rt::task::spawn("authority", warn_of_authority(areas.clone())).abort_on_drop());

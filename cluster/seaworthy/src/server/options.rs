@@ -32,8 +32,7 @@ pub struct ServerOptions {
     pub scheduler: scheduler::Profiles,
     /// A hash of the file with those profiles, by which servers compare them; `None` for the default ones.
     pub scheduler_fingerprint: Option<String>,
-    /// Scheduled snapshots, if there are any.
-    pub snapshots: Option<Schedule>,
+    pub snapshots: Schedule,
     /// The audit log, if there is one.
     pub audit: Option<AuditConfig>,
     /// External identity provider, the same for all servers.

@@ -102,6 +102,7 @@ fn servers_join_rotate_keys_and_are_removed() {
     join(&mut cluster, "s2", &etcd);
     cluster.ready("s2");
     until("all is well", || cluster.run("status --data-dir s2").code == 0);
+    cluster.logged("s2", "saved and verified a snapshot");
     cluster.kill("s1");
     assert!(cluster.request("s2", "GET", SECRETS, "").1.contains("aGlkZGVu"), "one server is enough");
 }

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
@@ -166,6 +167,10 @@ impl Cluster {
     pub fn wipe(&mut self, name: &str) {
         self.kill(name);
         fs::remove_dir_all(self.path(name)).unwrap();
+    }
+
+    pub fn has_exited(&mut self, name: &str) -> bool {
+        self.processes.get_mut(name).unwrap().0.has_exited()
     }
 
     /// Waits until a process has exited, and returns its exit code, or -1 after a signal.
@@ -330,6 +335,24 @@ impl Drop for Cluster {
                 eprintln!("--- {}.log\n{}", self.path(&name).display(), end.join("\n"));
             }
         }
+    }
+}
+
+/// A file system that is mounted on a new directory until this is dropped.
+pub struct Mount(PathBuf);
+
+impl Mount {
+    pub fn new(arguments: &[&str], target: PathBuf) -> Self {
+        needs::root();
+        fs::create_dir(&target).unwrap();
+        assert!(Command::new("mount").args(arguments).arg(&target).status().unwrap().success());
+        Self(target)
+    }
+}
+
+impl Drop for Mount {
+    fn drop(&mut self) {
+        drop(Command::new("umount").arg("--lazy").arg(&self.0).status());
     }
 }
 

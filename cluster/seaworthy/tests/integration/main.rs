@@ -26,6 +26,7 @@ mod remedies;
 mod restores;
 mod rotation;
 mod runbook;
+mod schedule;
 mod space;
 mod store;
 mod streams;

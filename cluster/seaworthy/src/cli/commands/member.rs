@@ -45,8 +45,8 @@ pub async fn run(args: MemberArgs) -> Result<(), Failure> {
             let Removal { removed } = admin.post("members/remove", &request).await?;
             Ok(say(&match removed {
                 Some(MemberInfo { id, server, .. }) => format!(
-                    "removed {} (member {id}). Its data directory still holds the cluster's keys: erase it, or rotate \
-                     them",
+                    "removed {} (member {id}). Its data directory still holds the cluster's keys: erase it once \
+                     you need none of its snapshots, or rotate the keys",
                     server.name
                 ),
                 None => format!("{} is no longer a member", request.member),

@@ -6,15 +6,16 @@
 //! | `POST /seaworthy/snapshot/saved` | records it, once the client has verified its file |
 
 use super::file::{NewFile, Verified};
-use super::{BackupError, Schedule, Source, schedule};
+use super::{BackupError, Destination, Schedule, Source, schedule};
 use crate::server::admin::{self, AdminClient, AdminError, Area, LastSnapshot, Report};
 use api::Status;
 use apiserver::{ExtensionBody, ExtensionRequest, ExtensionResponse};
 use cloud::aws::Bucket;
+use remedy::Remedy;
 use roles::files;
 use rt::Live;
 use rt::task::{AbortOnDrop, BoxFuture};
-use rt::time::timeout;
+use rt::time::{Instant, timeout};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
@@ -25,22 +26,28 @@ const MAX_DOWNLOADS: usize = 4;
 /// Timeout for a client to read the next one-megabyte chunk.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Time after a start by which there is a scheduled snapshot, unless its disk hangs.
+const FIRST_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);
+
 /// The snapshots of a server.
 pub(crate) struct Snapshots {
     source: Source,
+    schedule: Schedule,
     downloads: Arc<Semaphore>,
     /// The reason why the last scheduled snapshot failed, if it did.
     failure: Live<Option<String>>,
+    began: Instant,
 }
 
 impl Snapshots {
-    pub(crate) fn new(source: Source) -> Self {
-        Self { source, downloads: Arc::new(Semaphore::new(MAX_DOWNLOADS)), failure: Live::new(None) }
+    pub(crate) fn new(source: Source, schedule: Schedule) -> Self {
+        let downloads = Arc::new(Semaphore::new(MAX_DOWNLOADS));
+        Self { source, schedule, downloads, failure: Live::new(None), began: Instant::now() }
     }
 
     /// Starts the task that takes scheduled snapshots, and uploads them if there is a bucket.
-    pub(crate) fn schedule(&self, schedule: Schedule, bucket: Option<Bucket>) -> AbortOnDrop<()> {
-        let (source, failure) = (self.source.clone(), self.failure.clone());
+    pub(crate) fn schedule(&self, bucket: Option<Bucket>) -> AbortOnDrop<()> {
+        let (schedule, source, failure) = (self.schedule.clone(), self.source.clone(), self.failure.clone());
         rt::task::supervise("snapshot-schedule", move || {
             schedule::run(schedule.clone(), source.clone(), bucket.clone(), failure.clone())
         })
@@ -85,7 +92,10 @@ impl Area for Snapshots {
 
     fn report(&self, report: &mut Report) {
         report.last_snapshot = self.source.last_recorded();
-        report.problems.extend(self.failure.get());
+        let is_coming = self.schedule.destination != Destination::None && self.began.elapsed() < FIRST_SNAPSHOT_TIMEOUT;
+        let is_missing = report.last_snapshot.is_none() && !is_coming && self.source.store.unready().is_none();
+        let missing = || is_missing.then(|| format!("the cluster has no snapshot; {}", Remedy::ScheduleSnapshots));
+        report.problems.extend(self.failure.get().or_else(missing));
     }
 }
 

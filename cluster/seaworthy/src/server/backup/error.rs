@@ -21,6 +21,12 @@ pub enum BackupError {
     /// The operation would be unsafe or makes no sense. Nothing was changed.
     #[error("{0}")]
     Refused(String),
+    /// A scheduled snapshot would take space that the store or a node needs.
+    #[error(
+        "{dir} has no room for another {} MiB; free some space, or set --snapshot-dir to another disk",
+        .bytes.div_ceil(1 << 20)
+    )]
+    NoRoom { dir: String, bytes: u64 },
     /// The server cannot read its current state.
     #[error("cannot take a snapshot: {0}; check the cluster with `seaworthy status`")]
     Unavailable(String),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! keys + pinned state ─▶ source ─▶ format ─┬─▶ endpoint ─▶ `snapshot save` ─┬─▶ file ─▶ restore ─┐
-//!                                          └─▶ schedule ────────────────────┘                    ├─▶ successor
+//!                                          └─▶ schedule ─▶ series, room ────┘                    ├─▶ successor
 //!                                                            a survivor's directory ─▶ recover ──┘
 //! ```
 //!
@@ -25,7 +25,9 @@ mod format;
 mod offline;
 mod recover;
 mod restore;
+mod room;
 mod schedule;
+mod series;
 mod source;
 mod successor;
 
@@ -38,6 +40,6 @@ pub use format::{FormatError, Header};
 pub use offline::save_offline;
 pub use recover::{OtherServer, Recovery};
 pub use restore::{Restored, Target, restore};
-pub use schedule::Schedule;
+pub use schedule::{Destination, Schedule};
 pub(crate) use source::{Origin, Source};
 pub use successor::Successor;

@@ -1,28 +1,31 @@
-//! Scheduled snapshots in a directory, named `CLUSTER-SERVER-TIME-REVISION.snapshot`.
+//! Decides when a server takes a snapshot, and where it goes.
 //!
 //! Each server follows its own schedule, so that the snapshots do not all end up on the leader's disk. With a bucket,
 //! the retention applies there, and the directory keeps only the newest file.
 //!
-//! **Invariant:** a server removes only its own snapshots of its current cluster, and only after a newer one was
-//! verified (`only_own_files_are_pruned`, `up_takes_scheduled_snapshots_and_is_restored_from_one`).
+//! **Invariant:** a cluster takes snapshots without being asked (`a_new_cluster_takes_snapshots_and_prunes_them`).
 
 use super::bucket;
 use super::error::{BackupError, at};
-use super::file::{NewFile, Verified, absolute, names_in, verify};
+use super::file::Verified;
 use super::format::{Header, fingerprint};
+use super::series::{Series, surplus};
 use super::source::Source;
 use crate::pki::identity::IdentityError;
 use crate::pki::join::{JoinToken, Role};
 use crate::server::admin::LastSnapshot;
 use client::clock::wall;
 use cloud::aws::Bucket;
+use roles::StoreHandle;
 use rt::Live;
-use rt::time::{sleep, timeout};
+use rt::time::{Instant, sleep, timeout};
 use std::io::ErrorKind;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-const EXTENSION: &str = ".snapshot";
+/// The defaults cover two days, so that a mistake can still be undone on the day after.
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+const DEFAULT_RETENTION: NonZeroUsize = NonZeroUsize::new(8).expect("it is not zero");
 
 /// Interval between checks whether a snapshot is due. A check does no I/O.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,20 +39,46 @@ const TIMEOUT: Duration = Duration::from_secs(3600);
 const YOUNG_SECONDS: u64 = 300;
 const GROWTH: i64 = 4;
 
+/// Time for which the first snapshot waits for the controllers, which may be turned off.
+const CONTROLLERS_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The settings of scheduled snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
-    /// Directory of the files, which other servers and clusters may share.
-    pub dir: String,
+    pub destination: Destination,
     /// Time from the start of one snapshot to the start of the next.
     pub interval: Duration,
-    /// Number of files that this server keeps.
+    /// Number of files that this server keeps, if they fit.
     pub retention: NonZeroUsize,
+}
+
+/// The place of scheduled snapshots.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Destination {
+    /// On the disk of the encryption keys, because a snapshot and the token in the data directory reveal them.
+    BesideKeys,
+    /// A directory, which other servers and clusters may share.
+    Dir(String),
+    /// None are taken.
+    None,
+}
+
+impl Default for Schedule {
+    fn default() -> Self {
+        Self { destination: Destination::BesideKeys, interval: DEFAULT_INTERVAL, retention: DEFAULT_RETENTION }
+    }
 }
 
 /// Takes snapshots forever, and keeps `failure` up to date.
 pub(super) async fn run(schedule: Schedule, source: Source, bucket: Option<Bucket>, failure: Live<Option<String>>) {
-    let mut last = None;
+    let files = &source.shared.files;
+    let dir = match (&schedule.destination, files.key_file()) {
+        (Destination::None, _) => return std::future::pending().await,
+        (Destination::Dir(dir), _) => dir.clone(),
+        (Destination::BesideKeys, Some(file)) => format!("{file}.snapshots"),
+        (Destination::BesideKeys, None) => format!("{}/snapshots", files.data_dir().trim_end_matches('/')),
+    };
+    let (began, mut last) = (Instant::now(), None);
     loop {
         sleep(CHECK_INTERVAL).await;
         // `seaworthy status` already reports both conditions.
@@ -57,11 +86,12 @@ pub(super) async fn run(schedule: Schedule, source: Source, bucket: Option<Bucke
             continue;
         }
         // A new store is empty until the controllers have begun.
-        if roles::alarm::leader_of(&source.store, roles::CONTROLLERS).is_none() && source.last_recorded().is_none() {
+        let is_new = source.last_recorded().is_none() && began.elapsed() < CONTROLLERS_TIMEOUT;
+        if is_new && roles::alarm::leader_of(&source.store, roles::CONTROLLERS).is_none() {
             continue;
         }
-        let attempt = timeout(TIMEOUT, schedule.take_if_due(&source, bucket.as_ref(), &mut last)).await;
-        match attempt.unwrap_or_else(|_| Err(at(&schedule.dir)(ErrorKind::TimedOut.into()))) {
+        let attempt = timeout(TIMEOUT, schedule.take_if_due(&source, &dir, bucket.as_ref(), &mut last)).await;
+        match attempt.unwrap_or_else(|_| Err(at(&dir)(ErrorKind::TimedOut.into()))) {
             Ok(()) => failure.set(None),
             Err(error) => {
                 tracing::warn!(%error, "the scheduled snapshot failed");
@@ -78,7 +108,7 @@ pub(super) async fn run(schedule: Schedule, source: Source, bucket: Option<Bucke
 struct LatestSnapshot {
     snapshot: Verified,
     token: JoinToken,
-    /// True once it is uploaded and recorded, and the surplus files are removed. A retry takes no further snapshot.
+    /// True once it is uploaded and recorded. A retry takes no further snapshot.
     is_settled: bool,
 }
 
@@ -86,29 +116,42 @@ impl Schedule {
     async fn take_if_due(
         &self,
         source: &Source,
+        dir: &str,
         bucket: Option<&Bucket>,
         last: &mut Option<LatestSnapshot>,
     ) -> Result<(), BackupError> {
         let stem = format!("{}-{}", source.cluster_id(), source.origin.server.name.replace('/', "_"));
+        let store = match &source.store {
+            StoreHandle::Embedded(local) => Some((source.shared.files.data_dir(), local.quota_bytes())),
+            StoreHandle::Etcd(_) => None,
+        };
+        let series = Series { dir, stem, store };
         let token = source.shared.token(Role::Server).map_err(IdentityError::from)?;
         // Continues the schedule after a restart, so that a crash loop does not displace the older snapshots.
-        if last.is_none()
-            && let Some(newest) = own_files(&names_in(&self.dir).await?, &stem).first()
-        {
-            let intact = verify(&format!("{}/{newest}", self.dir), &[]).await.ok();
-            // The restart may have interrupted its upload.
-            *last =
-                intact.map(|snapshot| LatestSnapshot { snapshot, token: token.clone(), is_settled: bucket.is_none() });
+        if last.is_none() {
+            // The restart may have interrupted its upload or its record.
+            let is_settled = bucket.is_none() && source.last_recorded().is_some();
+            let intact = series.newest_intact().await?;
+            *last = intact.map(|snapshot| LatestSnapshot { snapshot, token: token.clone(), is_settled });
         }
         let now_s = wall().as_second();
         let revision = source.store.latest().revision();
         let is_outdated =
             |last| is_due(last, self.interval, &fingerprint(&token), now_s) || is_outgrown(last, revision, now_s);
         if last.as_ref().map(|last| &last.snapshot.header).is_none_or(is_outdated) {
-            *last = Some(self.take(source, &stem).await?);
+            // A directory that was moved or unmounted must not be created again. `seaworthy status` reports it.
+            let is_default = self.destination == Destination::BesideKeys;
+            if is_default && source.shared.files.obstacle(&source.shared.keyring()).await.is_some() {
+                return Ok(());
+            }
+            let capture = source.capture().await?;
+            let snapshot = series.add(&capture).await?;
+            tracing::info!(file = snapshot.file, bytes = snapshot.bytes, "saved and verified a snapshot");
+            let new = last.insert(LatestSnapshot { snapshot, token: capture.token, is_settled: false });
+            series.prune(&new.snapshot, if bucket.is_some() { NonZeroUsize::MIN } else { self.retention }).await?;
         }
         if let Some(last) = last.as_mut().filter(|last| !last.is_settled) {
-            self.settle(source, bucket, &stem, last).await?;
+            self.settle(source, bucket, &series.stem, last).await?;
             last.is_settled = true;
         }
         Ok(())
@@ -122,11 +165,6 @@ impl Schedule {
         last: &LatestSnapshot,
     ) -> Result<(), BackupError> {
         let LatestSnapshot { snapshot, token, .. } = last;
-        let on_disk = if bucket.is_some() { NonZeroUsize::MIN } else { self.retention };
-        for name in surplus(&names_in(&self.dir).await?, stem, &snapshot.header, on_disk) {
-            let path = format!("{}/{name}", self.dir);
-            rt::fs::remove_file(&absolute(&path)?).await.map_err(at(&path))?;
-        }
         let mut record = LastSnapshot::from(snapshot);
         if let Some(bucket) = bucket {
             let others = bucket::upload(bucket, snapshot, token).await?;
@@ -140,14 +178,6 @@ impl Schedule {
         }
         source.record(&record).await.map_err(|error| BackupError::Unavailable(error.to_string()))
     }
-
-    async fn take(&self, source: &Source, stem: &str) -> Result<LatestSnapshot, BackupError> {
-        let capture = source.capture().await?;
-        let file = NewFile::create(&self.dir, &file_name(stem, &capture.header), stem).await?;
-        let saved = capture.write(file).await?;
-        tracing::info!(file = saved.file, bytes = saved.bytes, "saved and verified a snapshot");
-        Ok(LatestSnapshot { snapshot: saved, token: capture.token, is_settled: false })
-    }
 }
 
 /// A snapshot is also due if the clock was set far back, or if the current token does not decrypt the last one.
@@ -159,51 +189,9 @@ fn is_outgrown(last: &Header, revision: i64, now_s: i64) -> bool {
     now_s.abs_diff(last.unix_seconds) >= YOUNG_SECONDS && revision >= last.revision.saturating_mul(GROWTH)
 }
 
-fn file_name(stem: &str, header: &Header) -> String {
-    format!("{stem}-{}-{}{EXTENSION}", header.time().to_string().replace(['-', ':'], ""), header.revision)
-}
-
-/// Returns the names that [`file_name`] produced for this stem, newest first. They are ordered by revision, not by
-/// time.
-fn own_files<'a>(names: &'a [String], stem: &str) -> Vec<&'a str> {
-    let revision = |name: &str| {
-        let (time, revision) = name.strip_prefix(stem)?.strip_prefix('-')?.strip_suffix(EXTENSION)?.split_once('-')?;
-        revision.parse::<u64>().ok().filter(|_| time.parse::<api::Timestamp>().is_ok())
-    };
-    let mut own: Vec<_> = names.iter().filter_map(|name| Some((revision(name)?, name.as_str()))).collect();
-    own.sort_unstable();
-    own.into_iter().rev().map(|(_, name)| name).collect()
-}
-
-/// Returns the files to remove now that the snapshot `new` is verified.
-fn surplus<'a>(names: &'a [String], stem: &str, new: &Header, retention: NonZeroUsize) -> Vec<&'a str> {
-    let new = file_name(stem, new);
-    own_files(names, stem).into_iter().filter(|name| *name != new).skip(retention.get() - 1).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_own_files_are_pruned() {
-        let names = [
-            "c1-s1-19700101T000000Z-100.snapshot",
-            "c1-s1-20260101T000000Z-10.snapshot",
-            "c1-s1-20260102T000000Z-9.snapshot",
-            "c1-s1-20260101T000000Z-1.snapshot.keep",
-            "c1-s1-manual-1.snapshot",
-            "c1-s1-b-20260101T000000Z-1.snapshot",
-            "c1-s10-20260101T000000Z-1.snapshot",
-            "c2-s1-20260101T000000Z-1.snapshot",
-        ]
-        .map(str::to_owned);
-        let new = Header { revision: 100, ..Header::default() };
-        let pruned = |retention| surplus(&names, "c1-s1", &new, NonZeroUsize::new(retention).unwrap());
-        assert_eq!(pruned(1), names[1..3]);
-        assert_eq!(pruned(2), names[2..3]);
-        assert!(pruned(3).is_empty());
-    }
 
     #[test]
     fn a_snapshot_is_due_after_the_interval_a_clock_jump_or_a_new_token() {

@@ -124,6 +124,11 @@ impl Capture {
         Ok(Self { header, token, preamble, state })
     }
 
+    /// Returns the size of the snapshot, without the few kilobytes of its header and its keys.
+    pub(super) fn bytes(&self) -> u64 {
+        rt::task::compute(|| self.state.snapshot_bytes()) as u64
+    }
+
     /// Writes the snapshot to a file, and verifies it.
     pub(super) async fn write(&self, mut file: NewFile) -> Result<Verified, BackupError> {
         let writing = async {

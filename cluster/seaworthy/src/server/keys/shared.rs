@@ -31,7 +31,7 @@ pub struct ClusterSecrets {
     pub authority: Authority,
     keyring: Live<Arc<Keyring>>,
     subscribers: Arc<Mutex<Vec<Subscriber>>>,
-    pub(super) files: KeyFiles,
+    pub(in crate::server) files: KeyFiles,
 }
 
 impl ClusterSecrets {
