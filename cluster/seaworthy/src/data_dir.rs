@@ -8,10 +8,11 @@
 //! kubeconfig       what kubectl needs                       store/             the store's member
 //! etcd.json        instead of store/, see `backend`
 //! agent.json       an agent's certificates                  nodes/NAME/        a node's state
+//! snapshots/       see `backup::schedule`
 //! ```
 //!
-//! **Invariant:** a refused directory is left unchanged, except for the empty lock file
-//! (`a_foreign_directory_is_refused_and_left_unchanged` in tests/integration/up.rs).
+//! **Invariant:** a refused directory is left unchanged
+//! (`no_command_changes_what_is_not_its_own` in tests/integration/paths).
 
 use remedy::Remedy;
 use roles::files;
@@ -36,6 +37,11 @@ impl Purpose {
         }
     }
 
+    /// Returns the command that creates such a directory.
+    fn command(self) -> &'static str {
+        self.format().rsplit_once(' ').map_or("", |(command, _)| command)
+    }
+
     /// Returns whether a directory with these files can have this purpose. Those of `up` look like a server's.
     fn fits(self, names: &[String]) -> bool {
         let has = |wanted: [&str; 2]| names.iter().any(|name| wanted.contains(&name.as_str()));
@@ -49,9 +55,9 @@ impl Purpose {
     }
 }
 
-const LOCK: &str = "LOCK";
+pub(crate) const LOCK: &str = "LOCK";
 pub(crate) const VERSION: &str = "VERSION";
-/// Marks a directory that a restore or a recovery is writing. Its first line is that command.
+/// Marks a directory that a restore, a recovery or an uninstallation changes. Its first line is that command.
 pub(crate) const UNFINISHED: &str = "UNFINISHED";
 /// The files that a directory may contain and still count as new.
 pub(crate) const ALLOWED_IN_NEW_DIR: [&str; 3] = [LOCK, ".VERSION.tmp", "lost+found"];
@@ -91,7 +97,10 @@ pub enum DataDirError {
         /// One of these files.
         found: String,
     },
-    /// A restore or a recovery was interrupted.
+    /// It is missing, or its VERSION does not name a purpose that the command is for.
+    #[error("{path} is not a data directory of `{wanted}`: {found}. Nothing was changed; check --data-dir")]
+    Unsuitable { path: String, wanted: String, found: String },
+    /// A restore, a recovery or an uninstallation was interrupted.
     #[error("{path} is incomplete, because `{command}` has not finished; {}", Remedy::RepeatCommand)]
     Unfinished { path: String, command: String },
     /// Reading or writing a file failed.
@@ -114,37 +123,27 @@ impl DataDir {
     pub(crate) async fn open(path: &str, purpose: Purpose) -> Result<Self, DataDirError> {
         let io = |error| DataDirError::Io { path: path.to_owned(), error };
         let dir = Dir::open(path).await.map_err(io)?;
-        let version = files::read(&dir, VERSION).await.map_err(io)?;
-        if version.is_none() && !dir.exists(UNFINISHED).await.map_err(io)? {
-            let names = dir.list().await.map_err(io)?;
-            // A restore was interrupted while it wrote its marker.
-            if names.contains(&format!(".{UNFINISHED}.tmp")) {
-                return Err(DataDirError::unfinished(path, "seaworthy snapshot restore"));
-            }
-            if let Some(found) = names.into_iter().find(|name| !ALLOWED_IN_NEW_DIR.contains(&name.as_str())) {
-                return Err(DataDirError::NotOurs { path: path.to_owned(), found });
-            }
-        }
+        // Examined before locking, because locking may create a file, and again under the lock.
+        lacks_version(&dir, purpose).await?;
         let lock = lock(&dir).await?;
-        if let Some(marker) = files::read(&dir, UNFINISHED).await.map_err(io)? {
-            return Err(DataDirError::unfinished(path, &marker));
-        }
-        match version {
-            Some(found) if found == purpose.format() => {}
-            Some(found) if purpose == Purpose::Server && found == Purpose::Up.format() => {}
-            Some(found) if files::is_remnant(&found, purpose.format()) => {
-                if !purpose.fits(&dir.list().await.map_err(io)?) {
-                    return Err(DataDirError::Unmarked { path: path.to_owned(), line: purpose.format().trim() });
-                }
+        if lacks_version(&dir, purpose).await? {
+            if dir.exists(VERSION).await.map_err(io)? {
                 tracing::warn!("writing {path}/{VERSION} again, which was empty or cut off");
-                files::replace(&dir, VERSION, purpose.format()).await.map_err(io)?;
             }
-            Some(found) => {
-                return Err(DataDirError::Format { path: path.to_owned(), found: found.trim().to_owned() });
-            }
-            None => files::replace(&dir, VERSION, purpose.format()).await.map_err(io)?,
+            files::replace(&dir, VERSION, purpose.format()).await.map_err(io)?;
         }
         Ok(Self { dir, _lock: lock })
+    }
+
+    /// Locks the directory at `path` if its VERSION names one of `purposes`, and creates nothing otherwise.
+    ///
+    /// # Errors
+    /// Fails if it is another directory, or a process uses it.
+    pub(crate) async fn existing(path: &str, purposes: &[Purpose]) -> Result<Self, DataDirError> {
+        require(path, purposes).await?;
+        let dir = Dir::open(path).await.map_err(|error| DataDirError::Io { path: path.to_owned(), error })?;
+        let lock = lock(&dir).await?;
+        require(path, purposes).await.map(|()| Self { dir, _lock: lock })
     }
 
     /// Records the purpose, so that `up` refuses a directory that a server has taken over.
@@ -161,6 +160,46 @@ impl DataDir {
         let dir = Dir::open(path).await.map_err(|error| DataDirError::Io { path: path.to_owned(), error })?;
         lock(&dir).await
     }
+}
+
+/// Returns whether VERSION has to be written, if the directory can have this purpose.
+async fn lacks_version(dir: &Dir, purpose: Purpose) -> Result<bool, DataDirError> {
+    let path = dir.path();
+    let io = |error| DataDirError::Io { path: path.to_owned(), error };
+    if let Some(marker) = files::read(dir, UNFINISHED).await.map_err(io)? {
+        return Err(DataDirError::unfinished(path, &marker));
+    }
+    // Listed first, so that the files of a process that has just begun here do not count as foreign.
+    let names = dir.list().await.map_err(io)?;
+    match files::read(dir, VERSION).await.map_err(io)? {
+        Some(found) if found == purpose.format() => Ok(false),
+        Some(found) if purpose == Purpose::Server && found == Purpose::Up.format() => Ok(false),
+        Some(found) if files::is_remnant(&found, purpose.format()) => match purpose.fits(&names) {
+            true => Ok(true),
+            false => Err(DataDirError::Unmarked { path: path.to_owned(), line: purpose.format().trim() }),
+        },
+        Some(found) => Err(DataDirError::Format { path: path.to_owned(), found: found.trim().to_owned() }),
+        // A restore was interrupted while it wrote its marker.
+        None if names.contains(&format!(".{UNFINISHED}.tmp")) => {
+            Err(DataDirError::unfinished(path, "seaworthy snapshot restore"))
+        }
+        None => match names.into_iter().find(|name| !ALLOWED_IN_NEW_DIR.contains(&name.as_str())) {
+            Some(found) => Err(DataDirError::NotOurs { path: path.to_owned(), found }),
+            None => Ok(true),
+        },
+    }
+}
+
+/// Checks that the VERSION in `path` names one of `purposes`. Creates nothing.
+pub(crate) async fn require(path: &str, purposes: &[Purpose]) -> Result<(), DataDirError> {
+    let version = files::peek(&format!("{path}/{VERSION}")).await;
+    let found = match version.map_err(|error| DataDirError::Io { path: path.to_owned(), error })? {
+        Some(found) if purposes.iter().any(|purpose| purpose.format().as_bytes() == found) => return Ok(()),
+        Some(found) => format!("its {VERSION} says {:?}", String::from_utf8_lossy(&found).lines().next().unwrap_or("")),
+        None => format!("it has no file {VERSION}"),
+    };
+    let wanted = Vec::from_iter(purposes.iter().map(|purpose| purpose.command())).join("` or `");
+    Err(DataDirError::Unsuitable { path: path.to_owned(), wanted, found })
 }
 
 async fn lock(dir: &Dir) -> Result<DirLock, DataDirError> {

@@ -38,7 +38,7 @@ pub use roles::addresses::RangeError;
 pub use roles::{Disabled, PodRange, RuntimeConfig, RuntimeError, RuntimeKind, RuntimeKindError, StubZones};
 
 pub use agent::process::{AgentProcess, AgentProcessConfig};
-pub use agent::{AgentProcessError, end_containers, uninstall_node};
+pub use agent::{AgentProcessError, Uninstalled, end_containers, uninstall_node};
 pub use data_dir::DataDirError;
 pub use pki::identity::{Authority, IdentityError};
 pub use pki::join::{self, JoinError, JoinToken};

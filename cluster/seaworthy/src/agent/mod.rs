@@ -8,4 +8,4 @@ mod ranges;
 mod removal;
 
 pub use error::AgentProcessError;
-pub use removal::{end_containers, uninstall_node};
+pub use removal::{Uninstalled, end_containers, uninstall_node};

@@ -16,7 +16,7 @@ mod data;
 mod volume;
 
 pub use data::prepare;
-pub use volume::mount;
+pub use volume::{mount, mount_point};
 
 use crate::pki::join::JoinError;
 use crate::server::ServerProcessError;

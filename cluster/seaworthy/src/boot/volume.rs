@@ -1,6 +1,7 @@
 //! Takes over a server's volume: the only one in its zone with the cluster's tag and the role `server`.
 
 use super::{BootError, repeat};
+use crate::server::aws::records::Records;
 use cloud::aws::Aws;
 use cloud::{AttachmentState, Change, Cloud, Volume, VolumeState, tags};
 use cloudcontrol::disk::Disk;
@@ -44,6 +45,24 @@ fn plan<'a>(volumes: &'a [Volume], instance: &str, zone: &str) -> Step<'a> {
         Some(own) if own.state == AttachmentState::Attached => Step::Mount(id),
         None if *state == VolumeState::Available => Step::Attach(id),
         Some(_) | None => Step::Wait(format!("waiting for {id}; if this lasts for minutes, terminate {instance}")),
+    }
+}
+
+/// Returns `dir` without links, if it is missing, empty, or has a server's volume.
+///
+/// # Errors
+/// Fails if it has other files, which a mount would hide and make private.
+pub async fn mount_point(dir: &str) -> io::Result<String> {
+    let dir = rt::fs::resolve(&rt::process::absolute(dir)?).await?;
+    let entries = match rt::fs::read_dir(&dir).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        entries => entries?,
+    };
+    match entries.iter().find(|entry| entry.name != "lost+found") {
+        Some(found) if !entries.iter().any(|entry| Records::is_directory(&entry.name)) => Err(io::Error::other(
+            format!("it contains {:?} and is not a server's volume; choose an empty or a new directory", found.name),
+        )),
+        Some(_) | None => Ok(dir),
     }
 }
 

@@ -7,6 +7,7 @@ mod args;
 mod commands;
 mod console;
 pub mod help;
+mod log_files;
 pub mod version;
 
 pub use args::LogFormat;

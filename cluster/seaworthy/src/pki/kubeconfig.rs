@@ -65,6 +65,9 @@ pub enum WriteError {
     /// The existing file was not written by this program.
     #[error("{0} was not written by seaworthy and is not overwritten; {remedy}", remedy = Remedy::MoveFileAway)]
     Foreign(String),
+    /// The existing file may be the only access to its cluster.
+    #[error("{0} is the kubeconfig of another cluster and is not overwritten; move it away, or change --kubeconfig")]
+    OtherCluster(String),
     /// Reading or writing the file failed.
     #[error("{path}: {error}")]
     Io { path: String, error: io::Error },
@@ -92,6 +95,22 @@ pub fn write<'a>(path: &'a str, text: &'a str) -> BoxFuture<'a, Result<(), Write
             Some(_) | None => files::replace(&dir, name, text).await.map_err(io),
         }
     })
+}
+
+/// Fails if this program has written the file at `path` for a cluster with another authority than `text` has.
+///
+/// # Errors
+/// Returns [`WriteError::OtherCluster`]. [`write()`] reports a file that cannot be read.
+pub(crate) async fn require_same_cluster(path: &str, text: &str) -> Result<(), WriteError> {
+    let existing = files::peek(path).await.ok().flatten().unwrap_or_default();
+    let existing = String::from_utf8_lossy(&existing);
+    // A line that is cut off names no cluster.
+    let (whole_lines, _) = existing.rsplit_once('\n').unwrap_or_default();
+    let authority = whole_lines.lines().find(|line| line.trim_start().starts_with("certificate-authority-data: "));
+    if existing.starts_with(HEADER_LINE) && authority.is_some_and(|line| !text.lines().any(|ours| ours == line)) {
+        return Err(WriteError::OtherCluster(path.to_owned()));
+    }
+    Ok(())
 }
 
 /// Updates the server's address in a kubeconfig that `kubectl config` has rewritten, which drops the first line.

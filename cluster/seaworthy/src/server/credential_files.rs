@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use roles::files;
 use rt::disk::Dir;
 use rt::tls::public_key_hash;
+use std::path::PathBuf;
 
 /// File with the former server tokens, one per line, oldest first.
 const FORMER_TOKENS: &str = "former-server-tokens";
@@ -33,6 +34,11 @@ impl CredentialFiles {
             .map_err(|error| ServerProcessError::Io { file: self.kubeconfig.clone(), error })?;
         let admin = KubeconfigCredentials::Token(keyring.admin_token().to_owned());
         let text = kubeconfig::text(&self.api_server, &keyring.roots().bundle, &admin);
+        // The file in the data directory is this server's, even if it was written for provisional keys.
+        let absolute = |path| rt::process::absolute(path).map(PathBuf::from).ok();
+        if absolute(files::split(&self.kubeconfig).0) != absolute(self.dir.path()) {
+            kubeconfig::require_same_cluster(&self.kubeconfig, &text).await?;
+        }
         kubeconfig::write(&self.kubeconfig, &text).await?;
         let kept = self.keep_former_token(&keyring.token(Role::Server)?).await;
         kept.map_err(|error| ServerProcessError::Io { file: format!("{}/{FORMER_TOKENS}", self.dir.path()), error })?;

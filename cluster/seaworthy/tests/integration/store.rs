@@ -71,6 +71,14 @@ fn history_is_compacted_on_request_and_by_age() {
 }
 
 #[test]
+fn deleting_all_keys_needs_force() {
+    let store = Store::start(&[]);
+    store.until(&["put", "color", "blue"], "revision 2");
+    assert_eq!(store.kv(&["delete", "--prefix", ""]), None);
+    assert_eq!(store.kv(&["delete", "--prefix", "", "--force"]).unwrap(), "1 deleted, revision 3\n");
+}
+
+#[test]
 fn a_store_out_of_file_descriptors_keeps_running_and_recovers() {
     let store = Store::start(&["--snapshot-entries", "1"]);
     store.until(&["put", "color", "blue"], "revision 2");

@@ -273,6 +273,7 @@ fn nothing_stays_behind() {
     });
     node.stop("log", "TERM");
     println!("{}", node.check(&format!("{} agent --uninstall --data-dir n6/data", env!("CARGO_BIN_EXE_seaworthy"))));
+    node.check("test ! -e n6/data || { find n6/data; false; }");
     let devices = node.check("ip -o link | sed 's/^[0-9]*: \\([^:@]*\\).*/\\1/'");
     assert_eq!(devices, "lo\neth0\n");
     let routes = node.check("ip route");

@@ -179,8 +179,8 @@ pub struct UpArgs {
     pub containers: RuntimeArgs,
     #[command(flatten)]
     pub registration: NodeArgs,
-    /// File to write the kubeconfig to. An existing file is only overwritten if seaworthy wrote it. [default:
-    /// kubeconfig in the data directory]
+    /// File to write the kubeconfig to. An existing file is only overwritten if seaworthy wrote it for this cluster.
+    /// [default: kubeconfig in the data directory]
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<String>,
     #[command(flatten)]
@@ -385,8 +385,8 @@ pub struct AgentArgs {
     /// Test whether this machine can be a node with real containers, print what is wrong and how to fix it, and exit.
     #[arg(long, conflicts_with = "uninstall")]
     pub check: bool,
-    /// Remove the node from this machine: its containers, images, firewall rules, routes and data directory. The agent
-    /// must not be running.
+    /// Remove the node from this machine: its containers, images, firewall rules, routes and the agent's files. Volumes
+    /// stay. The agent must not be running.
     #[arg(long)]
     pub uninstall: bool,
     #[command(flatten)]
@@ -432,7 +432,7 @@ pub struct UserDataArgs {
     /// File with an agent token of existing servers. All machines become nodes of their cluster.
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<String>,
-    /// File to write the new cluster's kubeconfig to.
+    /// File to write the new cluster's kubeconfig to; it must not exist.
     #[arg(long, value_name = "FILE", conflicts_with = "token_file")]
     pub kubeconfig: Option<String>,
     /// Additional name or address at which clients reach the servers; can be repeated.
@@ -460,7 +460,7 @@ pub struct UserDataArgs {
 const RESET_EXAMPLES: &str = "\
 Real containers and their containerd keep running after the process that started them exits. This command stops \
 both, and keeps images and all other data: when you start the cluster again, it recreates the containers of its \
-pods. To remove the cluster for good, delete the data directory afterwards.
+pods. To remove the cluster for good, delete the data directory afterwards, which also has its snapshots.
 
 Examples:
   sudo seaworthy reset
@@ -595,6 +595,9 @@ pub enum KvCommand {
         /// Delete all keys that begin with KEY.
         #[arg(long)]
         prefix: bool,
+        /// Accept the empty prefix, which deletes everything.
+        #[arg(long, requires = "prefix")]
+        force: bool,
     },
     /// Print changes as they happen, until interrupted.
     Watch {

@@ -38,16 +38,14 @@ struct StepArgs {
     /// Configuration file of the server.
     #[arg(long, value_name = "FILE")]
     config: String,
-    /// Absolute path of the volume's mount point.
+    /// The volume's mount point.
     dir: String,
 }
 
 /// Runs a step.
 pub async fn run(args: BootArgs) -> Result<(), Failure> {
     let (Step::Mount(StepArgs { config: file, dir }) | Step::Prepare(StepArgs { config: file, dir })) = &args.step;
-    if !dir.starts_with('/') {
-        return Err(Failure::Usage(format!("{dir} is not an absolute path")));
-    }
+    let dir = &boot::mount_point(dir).await.map_err(|error| Failure::Usage(format!("{dir}: {error}")))?;
     let flags = ServerArgs { data_dir: Some(dir.clone()), ..ServerArgs::default() };
     let config =
         given(Some(file)).and_then(|given| processes::server_config(flags, &given, read)).map_err(Failure::Usage)?;

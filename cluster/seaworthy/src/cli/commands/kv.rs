@@ -28,7 +28,9 @@ pub async fn run(args: KvArgs) -> Result<()> {
             }
             Ok(())
         }
-        KvCommand::Delete { key, prefix } => {
+        KvCommand::Delete { key, prefix, force } => {
+            // An unset variable of a shell is an empty prefix.
+            anyhow::ensure!(force || !prefix || !key.is_empty(), "the empty prefix deletes all keys; add --force");
             let (key, range_end) = range(key, prefix);
             let request = DeleteRangeRequest { key, range_end, ..DeleteRangeRequest::default() };
             let response = client.delete_range(request).await?;

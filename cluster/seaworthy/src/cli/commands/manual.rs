@@ -4,6 +4,7 @@ use crate::cli::console::say;
 use clap::Command;
 use clap_complete::Shell;
 use clap_mangen::Man;
+use roles::files;
 use std::io;
 
 /// Prints a shell's completion script.
@@ -13,7 +14,7 @@ pub fn completion(shell: Shell, mut command: Command) -> anyhow::Result<()> {
     say(String::from_utf8_lossy(&script).trim_end())
 }
 
-/// Writes a manual page for each command that is not hidden.
+/// Writes a manual page for each command that is not hidden. Replaces only earlier pages.
 pub async fn write_pages(command: Command, dir: &str) -> io::Result<()> {
     let dir = rt::process::absolute(dir)?;
     let mut command = command.disable_help_subcommand(true);
@@ -24,7 +25,13 @@ pub async fn write_pages(command: Command, dir: &str) -> io::Result<()> {
         let page = Man::new(command);
         let mut text = Vec::new();
         page.render(&mut text)?;
-        rt::fs::write(&format!("{dir}/{}", page.get_filename()), text, 0o644).await?;
+        let name = page.get_filename();
+        let path = format!("{dir}/{name}");
+        let existing = files::peek(&path).await?.unwrap_or_default();
+        if !existing.is_empty() && !String::from_utf8_lossy(&existing).contains("\n.TH seaworthy") {
+            return Err(io::Error::other(format!("{name} is not a page of this program; move it away")));
+        }
+        rt::fs::write(&path, text, 0o644).await?;
     }
     Ok(())
 }

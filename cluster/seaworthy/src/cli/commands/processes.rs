@@ -1,13 +1,14 @@
 //! The commands `seaworthy server` and `seaworthy agent`.
 
-use crate::agent::AgentProcessError;
 use crate::agent::process::{AgentProcess, AgentProcessConfig};
+use crate::agent::{AgentProcessError, Uninstalled};
 use crate::cli::args::config_file::{Setting, Source};
 use crate::cli::args::containers::Containers;
 use crate::cli::args::server_addresses::{self, address, named};
 use crate::cli::args::{AgentArgs, ServerArgs};
 use crate::cli::commands::up::default_dir;
 use crate::cli::console::{FAILED, REFUSED, SUCCESS, USAGE, ended, fail, homes, read, say};
+use crate::cli::log_files;
 use crate::pki::join::JoinToken;
 use crate::server::ServerProcessError;
 use crate::server::membership::Named;
@@ -182,8 +183,9 @@ pub async fn check(mut args: AgentArgs, given: &Given) -> Result<bool, String> {
 pub async fn uninstall(args: AgentArgs, given: &Given) -> Result<(), String> {
     let mut file = given.source.parse::<AgentArgs>()?;
     let dir = data_dir(file.one(args.data_dir, "data-dir"), given, "agent")?;
-    let ended = crate::agent::uninstall_node(&dir).await.map_err(|error| error.to_string())?;
-    say(&format!("removed the node in {dir}, with {ended} pods")).map_err(|error| error.to_string())
+    let Uninstalled { pods, kept } = crate::agent::uninstall_node(&dir).await.map_err(|error| error.to_string())?;
+    let kept = kept.iter().map(|path| format!("\nkept {path}, which is not the agent's")).collect::<String>();
+    say(&format!("removed the node in {dir}, with {pods} pods{kept}")).map_err(|error| error.to_string())
 }
 
 fn data_dir(setting: Option<Setting<'_>>, given: &Given, role: &str) -> Result<String, String> {
@@ -211,6 +213,9 @@ fn token(
 
 /// Runs a server until it receives a stop signal or fails. A new server starts with the secrets of `prepared`.
 pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluster>) -> u8 {
+    if let Err(error) = log_files::check_audit_log(&config.options).await {
+        return fail(USAGE, &error);
+    }
     if let Some(prepared) = prepared
         && let Err(error) = prepared.place(&config.data_dir, config.options.encryption_key_file.as_deref()).await
     {
@@ -247,6 +252,9 @@ pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluste
 
 /// Runs an agent until it receives a stop signal.
 pub async fn agent(config: AgentProcessConfig) -> u8 {
+    if let Err(error) = log_files::check_access_log(&config.runtime).await {
+        return fail(USAGE, &error);
+    }
     let started = tokio::select! {
         biased;
         started = AgentProcess::start(config) => started,

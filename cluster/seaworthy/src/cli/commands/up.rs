@@ -4,6 +4,7 @@ use crate::cli::args::UpArgs;
 use crate::cli::args::config_file::File;
 use crate::cli::args::containers::Containers;
 use crate::cli::console::{FAILED, USAGE, ended, fail, say};
+use crate::cli::log_files::{check_access_log, check_audit_log};
 use crate::server::ServerProcessError;
 use crate::up::{Up, UpConfig, UpError};
 use roles::PodRange;
@@ -85,6 +86,9 @@ pub fn default_dir(data_home: Option<String>, home: Option<String>) -> Option<St
 /// Runs a cluster until it receives a stop signal or fails.
 pub async fn up(config: UpConfig) -> u8 {
     let began = Instant::now();
+    if let Err(error) = check_audit_log(&config.options).await.and(check_access_log(&config.runtime).await) {
+        return fail(USAGE, &error);
+    }
     let (real, data_dir) = (config.runtime.is_real(), config.data_dir.clone());
     let up = match Up::start(config).await {
         Ok(up) => up,

@@ -84,6 +84,11 @@ impl Records {
     pub(crate) fn directory(&self) -> String {
         format!("data-{}", self.pending_restore().map_or(self.restored, |request| request.number))
     }
+
+    /// Returns whether [`Self::directory`] returns such names.
+    pub(crate) fn is_directory(name: &str) -> bool {
+        name.strip_prefix("data-").is_some_and(|number| number.parse::<u64>().is_ok())
+    }
 }
 
 async fn read<T: DeserializeOwned>(bucket: &Bucket, key: &'static str) -> Result<Option<T>, BucketError> {

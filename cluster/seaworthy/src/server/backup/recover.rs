@@ -3,7 +3,7 @@
 use super::error::{BackupError, at};
 use super::file::{names_in, path_in};
 use super::successor::{self, STORE, Successor};
-use crate::data_dir::{DataDir, DataDirError, UNFINISHED, VERSION};
+use crate::data_dir::{self, DataDir, DataDirError, LOCK, Purpose, UNFINISHED, VERSION};
 use crate::pki::identity::{Authority, IdentityError};
 use crate::server::membership::{Census, KnownCluster, Named, Probed};
 use client::clock::wall;
@@ -132,6 +132,10 @@ async fn lock(data_dir: &str) -> Result<DirLock, BackupError> {
         return Err(BackupError::Refused(format!(
             "{data_dir} holds no server's store; set --data-dir to that of a surviving server, or restore a snapshot"
         )));
+    }
+    // Locking would add a file. A directory whose VERSION is damaged or not written yet has that file.
+    if !has(LOCK) {
+        data_dir::require(data_dir, &[Purpose::Server, Purpose::Up]).await?;
     }
     Ok(DataDir::lock(data_dir).await?)
 }

@@ -49,10 +49,7 @@ pub(super) async fn create(
     etcd: Option<(&etcd::Config, &str)>,
 ) -> Result<Successor, BackupError> {
     let store = path_in(dir, STORE);
-    match rt::fs::remove_dir_all(&absolute(&store)?).await {
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        removed => removed.map_err(at(&store))?,
-    }
+    remove_partial_store(dir).await?;
     let former_revision = state.revision();
     // These keys would keep the old servers among the endpoints of the Service `kubernetes` until their leases expire.
     delete(&mut state, apiserver::api_server_keys());
@@ -75,6 +72,23 @@ pub(super) async fn create(
     };
     known.write(dir).await?;
     Ok(Successor { cluster_id, former_revision, revision })
+}
+
+/// Removes the files that an interrupted attempt has left. The marker proves that they are not the only copy.
+async fn remove_partial_store(dir: &Dir) -> Result<(), BackupError> {
+    let path = path_in(dir, STORE);
+    let (names, io) = (names_in(&path).await?, at(&path));
+    if names.is_empty() {
+        return Ok(());
+    }
+    if !dir.exists(UNFINISHED).await.map_err(io)? {
+        return Err(BackupError::Refused(format!("{path} is kept, because {} has been replaced", dir.path())));
+    }
+    let store = dir.sub(STORE).await.map_err(io)?;
+    for name in names {
+        store.remove(&name).await.map_err(io)?;
+    }
+    store.sync().await.map_err(io)
 }
 
 /// Returns a revision above any that clients have seen.

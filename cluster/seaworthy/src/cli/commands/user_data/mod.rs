@@ -93,6 +93,7 @@ pub async fn print(args: UserDataArgs, read: impl Fn(&str) -> Result<String, Str
     };
     if let (Some(path), Access::New(cluster), Some((_, ip))) = (&args.kubeconfig, &access, plan.servers.first()) {
         let text = cluster.kubeconfig(&format!("{ip}:{}", PORTS[1]));
+        kubeconfig::require_same_cluster(path, &text).await.map_err(|error| error.to_string())?;
         kubeconfig::write(path, &text).await.map_err(|error| error.to_string())?;
     }
     say(cloud_config(&plan, &access)?.trim_end()).map_err(|error| error.to_string())
