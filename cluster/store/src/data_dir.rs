@@ -226,6 +226,14 @@ async fn read(dir: &Dir, name: &str) -> io::Result<Vec<u8>> {
     dir.open_file(name).await?.read_at(0, MAX_VERSION_BYTES).await
 }
 
+/// Returns the content of a directory's VERSION, if it has one.
+pub(crate) async fn version(dir: &Dir) -> io::Result<Option<Vec<u8>>> {
+    match read(dir, VERSION).await {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        read => read.map(Some),
+    }
+}
+
 async fn owner(dir: &Dir) -> Result<Option<Owner>, DataDirError> {
     let path = || dir.path().to_owned();
     let io = |source| DataDirError::Io { path: path(), source };

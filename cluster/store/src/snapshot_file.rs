@@ -13,6 +13,7 @@
 //! **Invariant:** loading returns exactly what was saved, or an error (`every_bit_flip_and_truncation_is_detected`).
 
 use crate::bad_sector::{self, ReadError};
+use crate::data_dir::{VERSION, version};
 use crate::refusal::REMEDY;
 use bytes::{BufMut, Bytes, BytesMut};
 use raft::SnapshotMeta;
@@ -42,6 +43,8 @@ const TEMP_PREFIX: &str = "snap-next-";
 #[derive(Debug)]
 pub struct SnapshotDir {
     dir: Dir,
+    /// The directory's VERSION when it was opened. Another member's directory may take its place at any time.
+    owner: Option<Vec<u8>>,
     /// Allows only one save at a time. Otherwise the member's own snapshots and those received from a leader could
     /// remove each other.
     saving: Mutex<Saves>,
@@ -90,10 +93,11 @@ impl SnapshotDir {
             for name in dir.list().await?.iter().filter(|name| name.starts_with(TEMP_PREFIX)) {
                 dir.remove_if_exists(name).await?;
             }
-            dir.sync().await
+            dir.sync().await?;
+            version(&dir).await
         };
-        cleaned.await.map_err(io_error(&dir, "snap-*"))?;
-        Ok(SnapshotDir { dir, saving: Mutex::default() })
+        let owner = cleaned.await.map_err(io_error(&dir, "snap-*"))?;
+        Ok(SnapshotDir { dir, owner, saving: Mutex::default() })
     }
 
     /// Saves `data` as the snapshot described by `meta`, and then removes older snapshots. `data` contains `data_bytes`
@@ -112,6 +116,7 @@ impl SnapshotDir {
         saves.count += 1;
         let name = name(meta.index);
         let unfinished = format!("{TEMP_PREFIX}{}.tmp", saves.count);
+        self.prove_owner().await?;
         let there = self.indexes().await.map_err(io_error(&self.dir, &name))?;
         if there.last().is_some_and(|&newest| newest > meta.index) {
             return Ok(());
@@ -123,12 +128,21 @@ impl SnapshotDir {
             drop(self.dir.remove(&unfinished).await);
         }
         saves.newest = (meta.index, written.map_err(io_error(&self.dir, &name))?);
+        self.prove_owner().await?;
         for older in there.into_iter().filter(|&index| index < meta.index) {
             if let Err(error) = self.dir.remove(&self::name(older)).await {
                 tracing::warn!(index = older, %error, "cannot remove an old snapshot");
             }
         }
         Ok(())
+    }
+
+    /// Fails with `NotFound` unless the directory at the path is still that of the same member.
+    async fn prove_owner(&self) -> Result<(), SnapshotError> {
+        if version(&self.dir).await.map_err(io_error(&self.dir, VERSION))? == self.owner {
+            return Ok(());
+        }
+        Err(io_error(&self.dir, VERSION)(io::Error::new(io::ErrorKind::NotFound, "it is no longer this member's")))
     }
 
     /// Loads and verifies the newest snapshot. Passes its data to `consume` as it is read, in chunks of 64 KiB; the

@@ -63,6 +63,18 @@ fn only_the_newest_snapshot_is_kept() {
 }
 
 #[test]
+fn the_snapshots_of_another_member_are_left_alone() {
+    with_dir(|dir| async move {
+        dir.replace("VERSION", "tmp", "member 1").await.unwrap();
+        let snapshots = SnapshotDir::open(dir.clone()).await.unwrap();
+        snapshots.save(&meta(3), 10, chunks(10)).await.unwrap();
+        dir.replace("VERSION", "tmp", "member 2").await.unwrap();
+        snapshots.save(&meta(5), 10, chunks(10)).await.unwrap_err();
+        assert_eq!(dir.list().await.unwrap(), ["VERSION", "snap-0000000000000003.db"]);
+    });
+}
+
+#[test]
 fn every_bit_flip_and_truncation_is_detected() {
     with_dir(|dir| async move {
         let snapshots = SnapshotDir::open(dir.clone()).await.unwrap();
