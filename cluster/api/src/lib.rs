@@ -16,6 +16,7 @@ pub mod definition;
 pub mod document;
 pub mod field;
 pub mod go;
+pub mod hollow;
 pub mod ingress;
 pub mod kinds;
 pub mod matching;

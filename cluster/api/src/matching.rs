@@ -184,6 +184,10 @@ pub fn only_node(name: &str) -> NodeSelector {
 
 /// Returns whether a toleration matches a taint.
 pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    // A pod that tolerates everything, as many daemons do, still expects its containers to run.
+    if taint.key == crate::hollow::TAINT && toleration.key.as_ref() != Some(&taint.key) {
+        return false;
+    }
     let unset_or = |field: &Option<String>, value: &str| field.as_deref().is_none_or(|it| it.is_empty() || it == value);
     if !unset_or(&toleration.effect, &taint.effect) || !unset_or(&toleration.key, &taint.key) {
         return false;

@@ -38,6 +38,7 @@ pub use service_account::with_namespace;
 use crate::config::DefaultTolerations;
 use crate::core::Core;
 use crate::identity::auth::User;
+use crate::identity::machines::has_real_node;
 use crate::request::route::Target;
 use crate::storage::keys;
 use crate::storage::stored::{Stored, map_at};
@@ -220,7 +221,12 @@ pub fn on_create(core: &Core, tree: &Tree, resource: &Arc<Resource>, object: &mu
             runtime_class::admit(tree, resource, object)
         }
         ("", "Node") => {
-            taint_until_ready(object);
+            // This keeps pods away until the node controller has seen that the node is ready.
+            add_taint(object, NOT_READY, "NoSchedule");
+            let runtime = object["status"]["nodeInfo"]["containerRuntimeVersion"].as_str().unwrap_or_default();
+            if runtime.starts_with(api::hollow::RUNTIME) && has_real_node(tree) {
+                add_taint(object, api::hollow::TAINT, &api::hollow::taint().effect);
+            }
             Ok(())
         }
         ("", "PersistentVolumeClaim") => {
@@ -249,8 +255,7 @@ fn add_protection_finalizer(object: &mut Value, finalizer: &str) {
     }
 }
 
-/// Taints a new node, which keeps pods away until the node controller has seen that it is ready.
-fn taint_until_ready(node: &mut Value) {
+fn add_taint(node: &mut Value, key: &str, effect: &str) {
     let Some(taints) = map_at(node, "spec").map(|spec| spec.entry("taints").or_insert_with(|| json!([]))) else {
         return;
     };
@@ -258,7 +263,7 @@ fn taint_until_ready(node: &mut Value) {
         *taints = json!([]);
     }
     let Some(taints) = taints.as_array_mut() else { return };
-    let taint = json!({"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"});
+    let taint = json!({"key": key, "effect": effect});
     if !taints.iter().any(|it| it["key"] == taint["key"] && it["effect"] == taint["effect"]) {
         taints.push(taint);
     }

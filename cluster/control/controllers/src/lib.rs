@@ -26,6 +26,7 @@ mod fake;
 pub mod fields;
 pub mod garbage;
 mod history;
+pub mod hollow;
 pub mod issuer;
 pub mod job;
 mod lag;
@@ -114,6 +115,7 @@ pub fn all(config: &Config) -> Vec<Box<dyn Controller>> {
         Box::new(endpointslice::MIRRORS),
         Box::new(endpointslice::SLICES),
         Box::new(garbage::ROW),
+        Box::new(hollow::ROW),
         Box::new(namespace::ROW),
         Box::new(nodeaddresses::Ingresses::new(config)),
         Box::new(nodeaddresses::Services::new(config)),
