@@ -14,6 +14,7 @@ locals {
 
   server_settings = { for name in keys(local.server_groups) : name => merge(local.common_settings, {
     name                        = name
+    forget                      = ["*"] # The volume outlives the machine, and must not keep a setting that was removed.
     server                      = [for server, ip in local.server_ips : "${server}=${ip}:2380,${ip}:6443"]
     tls-name                    = [aws_lb.this["api"].dns_name]
     snapshot-dir                = "/var/lib/seaworthy-server/snapshots"

@@ -6,7 +6,7 @@
 //! provisional      present until the store has an ID        cluster.json       the servers, see `membership`
 //! keys.json, ...   the keys that servers share, see `keys`
 //! kubeconfig       what kubectl needs                       store/             the store's member
-//! etcd.json        instead of store/, see `backend`
+//! etcd.json        instead of store/, see `backend`         settings.json      see `cli::restart`
 //! agent.json       an agent's certificates                  nodes/NAME/        a node's state
 //! snapshots/       see `backup::schedule`
 //! ```
@@ -84,10 +84,10 @@ pub enum DataDirError {
         /// The content of its VERSION.
         found: String,
     },
-    /// Its VERSION is empty or truncated, and its other files do not show its purpose.
+    /// Its VERSION is missing, or it is truncated and its other files do not show its purpose.
     #[error(
-        "{path}/VERSION is empty or cut off; if this command has created the directory, write the line {line:?} to \
-         that file, and otherwise choose another directory with --data-dir"
+        "{path}/VERSION is empty, cut off or missing; if this command has created the directory, write the line \
+         {line:?} to that file, and otherwise choose another directory with --data-dir"
     )]
     Unmarked { path: String, line: &'static str },
     /// It has no VERSION, but other files.
@@ -183,8 +183,11 @@ async fn lacks_version(dir: &Dir, purpose: Purpose) -> Result<bool, DataDirError
         None if names.contains(&format!(".{UNFINISHED}.tmp")) => {
             Err(DataDirError::unfinished(path, "seaworthy snapshot restore"))
         }
-        None => match names.into_iter().find(|name| !ALLOWED_IN_NEW_DIR.contains(&name.as_str())) {
-            Some(found) => Err(DataDirError::NotOurs { path: path.to_owned(), found }),
+        None => match names.iter().find(|name| !ALLOWED_IN_NEW_DIR.contains(&name.as_str())) {
+            Some(_) if Purpose::Server.fits(&names) || Purpose::Agent.fits(&names) => {
+                Err(DataDirError::Unmarked { path: path.to_owned(), line: purpose.format().trim() })
+            }
+            Some(found) => Err(DataDirError::NotOurs { path: path.to_owned(), found: found.clone() }),
             None => Ok(true),
         },
     }

@@ -272,7 +272,15 @@ fn store_config(data: &DataDir) -> MemberConfig {
 /// Returns the machines that are the cluster's nodes.
 async fn machines(config: &UpConfig) -> Result<Vec<Machine>, UpError> {
     if config.runtime.is_real() {
-        return Ok(vec![Machine::examine().await?]);
+        let io = |error| DataDirError::Io { path: config.data_dir.clone(), error };
+        let mut past = roles::past_nodes(&config.data_dir).await.map_err(io)?;
+        past.retain(|node| !node.runtimes.is_empty());
+        let mut machine = Machine::examine().await?;
+        // The node's containers and volumes stay with its name if the host gets another.
+        if let [node] = &past[..] {
+            machine.name.clone_from(&node.name);
+        }
+        return Ok(vec![machine]);
     }
     let hollow = |place| Machine { name: format!("hollow-{}", place + 1), ip: config.pods.node(place) };
     Ok((0..config.nodes).map(hollow).collect())

@@ -3,10 +3,14 @@
 //! A machine that joins gets a random tag, which all its client certificates carry as their alternative name. Once the
 //! store has a record for a node's name, only certificates with the record's tag are accepted. Machines that joined
 //! under an earlier release have the empty tag.
+//!
+//! A tag also names its cluster. Keys alone do not: a server that has lost its directory founds a new cluster with the
+//! same `SEAWORTHY_SECRETS`, and a node that followed it would stop all its pods.
 
 use crate::storage::lookup;
 use api::ObjectExt;
-use api::core::v1::Node;
+use api::core::v1::{Namespace, Node};
+use memchr::memmem;
 use rt::tls::Subject;
 use serde::{Deserialize, Serialize};
 use store::mvcc::{Span, Tree};
@@ -18,7 +22,7 @@ const USERS: [&str; 2] = ["system:node:", "seaworthy:node-network:"];
 const KEYS: [&str; 2] = ["/seaworthy/machines/", "/seaworthy/machines0"];
 
 /// Suffix that makes a tag a host name, which never resolves.
-pub const TAG_SUFFIX: &str = ".machine.seaworthy.invalid";
+const TAG_SUFFIX: &str = ".machine.seaworthy.invalid";
 
 /// Key of the tag among a node's extra attributes as a user.
 pub const TAG_ATTRIBUTE: &str = "seaworthy/machine";
@@ -39,6 +43,8 @@ pub struct Machine {
     pub trust: String,
     /// True if its certificates are rejected.
     pub revoked: bool,
+    /// True if a machine has run real containers under the name.
+    pub is_real: bool,
     pub presence: Presence,
 }
 
@@ -100,9 +106,33 @@ pub fn is_registered(tree: &Tree, node: &str) -> bool {
 
 /// Returns whether an agent with real containers has registered a Node.
 pub fn has_real_node(tree: &Tree) -> bool {
-    let nodes = lookup::objects(tree, Node::resource(), "").into_iter().filter_map(|it| it.typed::<Node>().ok());
-    let mut runtimes = nodes.filter_map(|node| Some(node.status?.node_info?.container_runtime_version));
-    runtimes.any(|runtime| !runtime.is_empty() && !runtime.starts_with("hollow:"))
+    // Each of a thousand hollow nodes asks this, so theirs are not parsed.
+    let hollow = format!(r#""containerRuntimeVersion":"{}"#, api::hollow::RUNTIME);
+    let hollow = memmem::Finder::new(&hollow);
+    let nodes = lookup::objects(tree, Node::resource(), "").into_iter().filter(|it| hollow.find(it.value()).is_none());
+    nodes.filter_map(|it| it.typed::<Node>().ok()).any(|node| api::hollow::is_real(&node))
+}
+
+/// Returns the tag of a machine that joins now. `random` is a DNS label.
+pub fn new_tag(tree: &Tree, random: &str) -> String {
+    format!("{random}{}{TAG_SUFFIX}", cluster_uid(tree).map(|uid| format!(".{uid}")).unwrap_or_default())
+}
+
+/// Returns the reason why a machine with this tag is rejected, if it has joined another cluster.
+pub fn foreign_refusal(tree: &Tree, node: &str, tag: &str) -> Option<String> {
+    let (_, uid) = tag.strip_suffix(TAG_SUFFIX)?.split_once('.')?;
+    (cluster_uid(tree).as_deref() != Some(uid)).then(|| {
+        format!(
+            "node {node} belongs to another cluster than these servers, and keeps its pods. If they have started \
+             without their data, stop them, and mount their disks or restore a snapshot"
+        )
+    })
+}
+
+/// Returns the UID of `kube-system`, which a restore and a recovery keep.
+fn cluster_uid(tree: &Tree) -> Option<String> {
+    let namespace = lookup::object(tree, Namespace::resource(), "", "kube-system")?.pick(&["metadata.uid"]).ok()?;
+    namespace["metadata"]["uid"].as_str().map(str::to_owned)
 }
 
 /// Returns the node that a certificate belongs to.
@@ -118,7 +148,7 @@ pub fn tag_of(subject: &Subject) -> &str {
 /// Returns the reason why a node's certificate is rejected, if it is.
 pub(crate) fn refusal(tree: &Tree, subject: &Subject) -> Option<String> {
     let node = node_of(subject)?;
-    let machine = Machine::read(tree, node)?;
+    let Some(machine) = Machine::read(tree, node) else { return foreign_refusal(tree, node, tag_of(subject)) };
     if machine.revoked {
         return Some(format!("node {node} was revoked"));
     }

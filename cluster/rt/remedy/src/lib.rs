@@ -55,6 +55,7 @@ remedies! {
     RunNewestVersion "run the newest version here, without --store-format"
     FinishUpgrade "restart the servers one by one with the newest version, without --store-format"
     UseClusterSettings "restart it with the same flags as the other servers"
+    AddMemory "give that server more memory, or a higher --quota-bytes if its memory allows"
 
     // Clocks and keys.
     CorrectClock "correct the clock that is wrong"
@@ -67,6 +68,7 @@ remedies! {
     GiveAgentToken "restart this agent with the current agent-token"
     RejoinAgent "stop this agent, remove agent.json from its data directory, and start it with the current agent-token"
     ReplaceNode "delete the Node or choose another name, and start with an empty data directory"
+    UninstallNode "drain and delete the Node, and remove it from this machine with `seaworthy agent --uninstall`"
     SeparateClones "stop the copy, and start it under another name with an empty data directory"
 }
 

@@ -24,6 +24,7 @@ pub use agent::claim::ClaimError;
 pub use agent::gateway::{GatewayError, run_gateway};
 pub use agent::machine_check::check_machine;
 pub use agent::network_keys::{Keys, NetworkKeys};
+pub use agent::past::{PastNode, past_nodes};
 pub use agent::runtime::{
     Machine, RuntimeConfig, RuntimeError, RuntimeKind, RuntimeKindError, StubZones, end_nodes, node_name,
 };

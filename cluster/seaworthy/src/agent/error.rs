@@ -2,6 +2,7 @@
 
 use crate::data_dir::DataDirError;
 use crate::pki::join::JoinError;
+use remedy::Remedy;
 use roles::{AgentError, RuntimeError};
 use rt::tls::TlsError;
 use std::io;
@@ -18,6 +19,12 @@ pub enum AgentProcessError {
     /// The cluster cannot be joined.
     #[error(transparent)]
     Join(#[from] JoinError),
+    /// The agent has joined, but the directory of its node is gone.
+    #[error(
+        "this agent has run before, but {0} with its containers and images is missing; put it back, or mount its disk. \
+         If it is lost, reboot the machine, {remedy}", remedy = Remedy::RejoinAgent
+    )]
+    NodeLost(String),
     /// The cloud cannot be used.
     #[error(transparent)]
     Cloud(#[from] cloud::Error),

@@ -25,6 +25,7 @@ use rt::time::{Instant, Timestamp, sleep};
 use rt::tls::{self, ClientTls, Pair, ServerTls, TlsError, public_key_hash};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::mem::{Discriminant, discriminant};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -125,11 +126,16 @@ impl AgentKeys {
             read(&dir, FILE).await?.as_deref().map(serde_json::from_str).transpose().map_err(|error| {
                 AgentProcessError::Config(format!("{}/{FILE} is damaged: {error}; {}", dir.path(), Remedy::RejoinAgent))
             })?;
+        let io = |error| AgentProcessError::Io { file: node_dir.to_owned(), error };
         let saved = saved.filter(|saved| is_for(&saved.has, &config.node));
+        // The node's directory is older than its certificates.
+        let absolute = rt::process::absolute(node_dir).map_err(io)? + "/.";
+        if saved.is_some() && rt::fs::metadata(&absolute).await.is_err_and(|it| it.kind() == ErrorKind::NotFound) {
+            return Err(AgentProcessError::NodeLost(node_dir.to_owned()));
+        }
         let machine = machine_secret(&dir).await?;
         let is_real = config.runtime.is_real();
         let request = JoinRequest { name: config.node.clone(), ip: Some(ip), machine, past: None, is_real };
-        let io = |error| AgentProcessError::Io { file: node_dir.to_owned(), error };
         let credential = Credential::of(config, aws);
         let (saved, servers) = match (saved, &credential) {
             (Some(saved), _) if saved.has.agent_server.is_some() || credential.is_none() => {

@@ -8,15 +8,18 @@ mod commands;
 mod console;
 pub mod help;
 mod log_files;
+mod restart;
 pub mod version;
 
 pub use args::LogFormat;
 
+use crate::data_dir::Purpose;
 use apiserver::Build;
 use args::{AgentArgs, Cli, Command, ServerArgs, UpArgs};
 use clap::{CommandFactory, FromArgMatches};
 use commands::{kv, manual, processes, up, user_data};
 use console::{FAILED, SUCCESS, USAGE, fail, homes, read};
+use restart::Remembered;
 use rt::task::BoxFuture;
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -36,14 +39,14 @@ pub struct Program {
 /// Runs a command line, whose first argument is the program's name, and returns the exit code.
 pub fn run(arguments: Vec<OsString>, program: Program) -> BoxFuture<'static, u8> {
     Box::pin(async move {
-        let cli = match parse(arguments, &program.build) {
+        let cli = match parse(arguments.clone(), &program.build) {
             Ok(cli) => cli,
             Err(error) => return console::not_parsed(&error),
         };
         let level =
             if matches!(cli.command, Command::Up(_) | Command::Admin(_) | Command::Why(_)) { "warn" } else { "info" };
         let code = match (program.start_logs)(cli.log_format, cli.log.as_deref().unwrap_or(level)) {
-            Ok(()) => dispatch(cli.command, program).await,
+            Ok(()) => dispatch(cli.command, arguments, program).await,
             Err(error) => fail(USAGE, &error),
         };
         rt::log::flush().await;
@@ -72,11 +75,12 @@ fn parse(arguments: Vec<OsString>, build: &Build) -> Result<Cli, clap::Error> {
     Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command()))
 }
 
-async fn dispatch(command: Command, program: Program) -> u8 {
+async fn dispatch(command: Command, line: Vec<OsString>, program: Program) -> u8 {
     match command {
-        Command::Up(arguments) => run_up(arguments, program).await,
-        Command::Server(arguments) => run_server(arguments, program).await,
-        Command::Agent(arguments) => run_agent(arguments, program).await,
+        Command::Up(_) => start(Purpose::Up, line, program, run_up).await,
+        Command::Server(_) => start(Purpose::Server, line, program, run_server).await,
+        Command::Agent(arguments) if arguments.check || arguments.uninstall => tend_machine(arguments).await,
+        Command::Agent(_) => start(Purpose::Agent, line, program, run_agent).await,
         Command::Admin(command) => commands::run(command).await,
         Command::Why(arguments) => commands::why::run(arguments).await,
         Command::Kubeconfig(arguments) => exit_code(commands::kubeconfig::print(arguments, homes()).await, FAILED),
@@ -101,30 +105,55 @@ async fn dispatch(command: Command, program: Program) -> u8 {
     }
 }
 
-async fn run_up(arguments: UpArgs, program: Program) -> u8 {
+/// Runs a command line that starts a process, together with the flags that its data directory remembers.
+async fn start<A: FromArgMatches, F: Future<Output = u8>>(
+    purpose: Purpose,
+    mut line: Vec<OsString>,
+    program: Program,
+    run: impl FnOnce(A, Remembered, Program) -> F,
+) -> u8 {
+    let flags = |line: &[OsString]| {
+        let (_, flags) = Cli::command().try_get_matches_from(line)?.remove_subcommand().unwrap_or_default();
+        Ok::<_, clap::Error>(flags)
+    };
+    let given = flags(&line).expect("this line has been parsed before");
+    let (kept, settings) = match restart::recall(purpose, &given).await {
+        Ok(recalled) => recalled,
+        Err(error) => return fail(error.code(), &error.to_string()),
+    };
+    line.pop_if(|last| last == "--");
+    line.extend(kept.into_iter().map(Into::into));
+    match flags(&line).and_then(|flags| A::from_arg_matches(&flags)) {
+        Ok(arguments) => run(arguments, settings, program).await,
+        Err(error) => console::not_parsed(&error),
+    }
+}
+
+async fn run_up(arguments: UpArgs, settings: Remembered, program: Program) -> u8 {
     match up::up_config(arguments, homes(), read) {
         Ok(mut config) => {
             config.runtime.program = program.path;
             config.options.build = program.build;
-            up::up(config).await
+            up::up(config, settings).await
         }
         Err(error) => fail(USAGE, &error),
     }
 }
 
-async fn run_server(arguments: ServerArgs, program: Program) -> u8 {
+async fn run_server(arguments: ServerArgs, settings: Remembered, program: Program) -> u8 {
     let config = processes::given(arguments.config.as_deref())
         .and_then(|given| Ok((processes::server_config(arguments, &given, read)?, processes::prepared(&given)?)));
     match config {
         Ok((mut config, prepared)) => {
             config.options.build = program.build;
-            processes::server(config, prepared).await
+            processes::server(config, prepared, settings).await
         }
         Err(error) => fail(USAGE, &error),
     }
 }
 
-async fn run_agent(arguments: AgentArgs, program: Program) -> u8 {
+/// Runs `agent --check` or `agent --uninstall`.
+async fn tend_machine(arguments: AgentArgs) -> u8 {
     let given = match processes::given(arguments.config.as_deref()) {
         Ok(given) => given,
         Err(error) => return fail(if arguments.uninstall { FAILED } else { USAGE }, &error),
@@ -136,13 +165,16 @@ async fn run_agent(arguments: AgentArgs, program: Program) -> u8 {
             Err(error) => fail(USAGE, &error),
         };
     }
-    if arguments.uninstall {
-        return exit_code(processes::uninstall(arguments, &given).await, FAILED);
-    }
-    match processes::agent_config(arguments, &given, read) {
+    exit_code(processes::uninstall(arguments, &given).await, FAILED)
+}
+
+async fn run_agent(arguments: AgentArgs, settings: Remembered, program: Program) -> u8 {
+    match processes::given(arguments.config.as_deref())
+        .and_then(|given| processes::agent_config(arguments, &given, read))
+    {
         Ok(mut config) => {
             config.runtime.program = program.path;
-            processes::agent(config).await
+            processes::agent(config, settings).await
         }
         Err(error) => fail(USAGE, &error),
     }

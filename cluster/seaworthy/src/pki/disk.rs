@@ -20,7 +20,7 @@ use rt::tls::{self, TokenKey};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-pub(crate) const KEYRING_FILE: &str = "keys.json";
+const KEYRING_FILE: &str = "keys.json";
 const KEY_FILE: &str = "encryption-keys";
 /// Start of the first line of a custom key file.
 const HEADER: &str = "# Written by seaworthy for --encryption-key-file";
@@ -105,6 +105,11 @@ impl KeyFiles {
         let mut keyring = match stored(dir).await? {
             Some(stored) => stored.keyring,
             None if Keyring::is_in(dir).await? || dir.exists("store").await.map_err(io(dir, "store"))? => {
+                // Encryption keys prove that there was a keyring, and no other server could correct a new key.
+                let is_complete = copies(dir).await?.len() == KeyKind::REQUIRED.len();
+                if is_sole && !is_complete && !self.encryption_keys().await?.is_empty() {
+                    return Err(IdentityError::Lost(dir.path().to_owned()));
+                }
                 import(dir, now).await?
             }
             None => return Ok(Keyring::generate(now)?),

@@ -57,6 +57,12 @@ pub enum IdentityError {
         remedy = Remedy::RestoreSnapshot
     )]
     NoEncryptionKey(String),
+    /// The only server has lost its keyring, and a copy of one of its keys.
+    #[error(
+        "{0} has been part of a cluster, but lacks some of its keys, and no other server is known. Put {0}/keys.json \
+         back. If it is lost, {remedy}", remedy = Remedy::RestoreSnapshot
+    )]
+    Lost(String),
     /// The key file does not contain encryption keys.
     #[error(
         "{0} is damaged or is not a file of encryption keys; move it away, or choose another with \

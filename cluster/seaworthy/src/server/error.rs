@@ -58,6 +58,7 @@ impl ServerProcessError {
         matches!(
             self,
             Self::Server(ServerError::Store(StartError::Refused(_)) | ServerError::Stopped(StopReason::Refused(_)))
+                | Self::Identity(IdentityError::Lost(_))
                 | Self::Cluster(
                     ClusterError::ForeignStore(_) | ClusterError::StoreMissing(_) | ClusterError::StillRuns { .. }
                 )

@@ -5,7 +5,8 @@
 //! ```
 
 use crate::data_dir::{DataDir, Purpose};
-use crate::pki::identity::Authority;
+use crate::pki::identity::{Authority, IdentityError};
+use crate::pki::keyring::Keyring;
 use crate::pki::{MASTERS, renewal};
 use crate::server::ServerProcessError;
 use crate::server::admin::Areas;
@@ -75,6 +76,9 @@ impl Launch<'_> {
         if self.stage == Stage::StoreLost && self.known.others.is_empty() && self.options.etcd.is_none() {
             return Err(ClusterError::StoreMissing(data.dir.path().to_owned()).into());
         }
+        if !self.stage.is_provisional() && !Keyring::is_in(&data.dir).await? {
+            return Err(IdentityError::Lost(data.dir.path().to_owned()).into());
+        }
         if std::mem::take(&mut self.known.is_unchecked) {
             self.check_succession(data.dir.path()).await?;
         }
@@ -91,6 +95,8 @@ impl Launch<'_> {
             api_server: self.known.own.api.clone(),
         };
 
+        let quota_bytes = MemberConfig::quota(self.options.quota_bytes);
+        self.known.highest_quota_bytes = self.known.highest_quota_bytes.max(quota_bytes);
         let backend = self.backend(&data, &shared, now).await?;
         let (tracker, sole) = self.track(&backend, &data).await?;
         let mut control = self.control_config(&shared, backend.store(), &tracker.known(), sole, now)?;

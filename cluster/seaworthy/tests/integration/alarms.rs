@@ -71,7 +71,7 @@ fn servers_that_differ_in_their_quota_or_a_shared_name_are_reported() {
     c.server("s3", &THREE, "--tls-name s3.example.com --quota-bytes 16Gi");
     until("the name is missed", || status(&c).contains("s3: it lacks the --tls-name api.example.com"));
     assert!(status(&c).contains("s3: --quota-bytes is 17179869184, but 8589934592 on s1, s2"));
-    c.server("s3", &THREE, "--tls-name s3.example.com --tls-name api.example.com");
+    c.server("s3", &THREE, "--tls-name s3.example.com --tls-name api.example.com --forget quota-bytes");
     until("a name of its own is no problem", || c.run("status --data-dir s1").code == 0);
     assert_eq!(c.run("server --data-dir s4 --quota-bytes 16").code, 2);
 }

@@ -140,7 +140,7 @@ fn up_takes_scheduled_snapshots_and_is_restored_from_one() {
 
     // A restart takes no snapshot, but a new token does.
     let old = named(&dir, ".snapshot");
-    c.up("u1", "--snapshot-dir snapshots");
+    c.up("u1", "--forget snapshot-interval,snapshot-retention");
     c.ready("u1");
     c.ok("rotate server-token --data-dir u1");
     until("there is another snapshot", || named(&dir, ".snapshot").len() > old.len());

@@ -82,6 +82,8 @@ fn components_can_be_disabled_and_reenabled() {
     assert_eq!(served(&cluster), [false; 2]);
 
     restart(&mut cluster, "");
+    cluster.logged("u", "--disable is not set, and keeps the value traefik,");
+    restart(&mut cluster, "--forget disable");
     until("all components again", || built_in(&cluster) == [true; 3] && served(&cluster) == [true; 2]);
 }
 
@@ -101,10 +103,10 @@ fn the_api_server_runs_alone_as_under_envtest() {
             .map(|kind| get(cluster, &format!("/api/v1/{kind}"))["items"].as_array().map_or(0, Vec::len))
     };
     // A restart gives controllers, if there were any, time to act.
-    restart(&mut cluster, "--disable *");
+    restart(&mut cluster, "");
     assert_eq!(counts(&cluster), [0, 0, 0, 1]);
 
-    restart(&mut cluster, "");
+    restart(&mut cluster, "--forget disable");
     until("a node and the controllers' objects", || counts(&cluster) == [1, 1, 1, 2]);
 }
 

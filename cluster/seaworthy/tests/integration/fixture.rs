@@ -181,6 +181,13 @@ impl Cluster {
         child.wait()
     }
 
+    /// Waits until a process has exited with this code, and checks that it has printed `text`.
+    #[track_caller]
+    pub fn refused(&mut self, name: &str, code: i32, text: &str) {
+        let (exited, log) = (self.exited(name), self.log(name));
+        assert!(exited == code && log.contains(text), "{name} has exited with {exited}: {log}");
+    }
+
     /// Returns the output of a process since its last start.
     pub fn log(&self, name: &str) -> String {
         self.processes[name].0.flush();

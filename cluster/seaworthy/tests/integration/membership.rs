@@ -190,7 +190,7 @@ fn foreign_incomplete_and_old_directories_are_refused() {
         fs::remove_file(cluster.path(keys)).unwrap();
     }
     cluster.restart("old");
-    assert_fails(&mut cluster, "old", 1, "has a store but not the cluster's keys");
+    assert_fails(&mut cluster, "old", 1, "but lacks its keys");
     fs::remove_dir_all(cluster.path("s3/store")).unwrap();
     rename(&cluster, "foreign/store", "s3/store");
     cluster.restart("s3");

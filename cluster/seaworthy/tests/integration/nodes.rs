@@ -66,7 +66,7 @@ fn refused(c: &mut Cluster, dir: &str, why: &str) {
 }
 
 /// Runs a pod on a node, and returns the address at which it serves.
-fn run_pod(c: &Cluster, server: &str, node: &str, name: &str) -> SocketAddr {
+pub fn run_pod(c: &Cluster, server: &str, node: &str, name: &str) -> SocketAddr {
     let container = json!({"name": "web", "image": "hollow/web:1", "ports": [{"containerPort": 8080}]});
     let pod = json!({
         "apiVersion": "v1",

@@ -306,7 +306,7 @@ fn status_names_the_server_whose_settings_differ() {
     for flag in flags.map(|flag| flag.split(' ').next().unwrap()) {
         assert!(problems.iter().any(|it| it.starts_with(&format!("s1: {flag} is "))), "{flag}: {problems:?}");
     }
-    c.server("s1", &THREE, "--scheduler-config usual.yaml");
+    c.server("s1", &THREE, "--scheduler-config usual.yaml --forget *");
     is_healthy(&c, "s2");
 }
 

@@ -202,7 +202,9 @@ fn a_directory_that_has_no_key_for_tokens_gets_one_and_keeps_it() {
     assert_eq!(fs::read_to_string(&file).unwrap(), first);
     // The directory now looks like one from before service account tokens. All servers must derive the same key.
     fs::remove_file(&file).unwrap();
-    fs::remove_file(place.0.join("data/keys.json")).unwrap();
+    for newer in ["data/keys.json", "data/encryption-keys"] {
+        fs::remove_file(place.0.join(newer)).unwrap();
+    }
     with(config.clone(), async |_| ());
     assert!(authority.ends_with(&fs::read_to_string(&file).unwrap()));
     fs::write(&file, "x").unwrap();

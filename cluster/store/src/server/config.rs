@@ -102,13 +102,17 @@ impl MemberConfig {
         }
     }
 
-    /// Sets the quota that was asked for, or else one that this process's memory can hold. Warns if it cannot hold the
-    /// first.
+    /// Returns the quota that was asked for, or else one that this process's memory can hold.
+    pub fn quota(asked_bytes: Option<u64>) -> u64 {
+        let safe_bytes = rt::process::memory_limit().map_or(u64::MAX, |limit| quota_for(limit.bytes));
+        asked_bytes.unwrap_or(safe_bytes.min(Self::DEFAULT_QUOTA_BYTES))
+    }
+
+    /// Sets the [`Self::quota`], and warns if this process's memory cannot hold it.
     pub fn set_quota(&mut self, asked_bytes: Option<u64>) {
-        let limit = rt::process::memory_limit();
-        let safe_bytes = limit.map_or(u64::MAX, |limit| quota_for(limit.bytes));
-        self.quota_bytes = asked_bytes.unwrap_or(safe_bytes.min(Self::DEFAULT_QUOTA_BYTES));
-        let Some(MemoryLimit { bytes, source }) = limit else { return };
+        self.quota_bytes = Self::quota(asked_bytes);
+        let Some(MemoryLimit { bytes, source }) = rt::process::memory_limit() else { return };
+        let safe_bytes = quota_for(bytes);
         let [memory_mib, quota_mib, safe_mib] = [bytes, self.quota_bytes, safe_bytes].map(|bytes| bytes >> 20);
         if self.quota_bytes > safe_bytes {
             tracing::warn!(

@@ -12,6 +12,7 @@ pub(crate) mod machine_check;
 mod memory;
 pub(crate) mod network;
 pub(crate) mod network_keys;
+pub(crate) mod past;
 mod reserve;
 pub(crate) mod runtime;
 

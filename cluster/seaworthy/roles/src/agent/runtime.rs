@@ -65,7 +65,7 @@ impl fmt::Display for RuntimeKind {
 const CNI_CONF_DIR: &str = "/etc/cni/net.d";
 
 /// File in a node's directory with the socket path of the external runtime that the node uses.
-const SOCKET: &str = "runtime-socket";
+pub(crate) const SOCKET: &str = "runtime-socket";
 
 /// Addresses of name servers by zone, such as `corp.example`.
 pub type StubZones = BTreeMap<String, Vec<SocketAddr>>;

@@ -35,6 +35,11 @@ impl<'a> File<'a> {
         if flags.is_empty() { listed } else { flags.into_iter().map(Setting::flag).collect() }
     }
 
+    /// Returns the values of all settings.
+    pub fn into_values(self) -> BTreeMap<String, Vec<String>> {
+        self.0.into_iter().map(|(name, list)| (name, list.into_iter().map(|it| it.value).collect())).collect()
+    }
+
     /// Checks that all settings were taken, so that none is ignored silently.
     ///
     /// # Errors
@@ -61,7 +66,11 @@ impl Source {
         self.parse_for(&A::augment_args(Command::new("")))
     }
 
-    fn parse_for(&self, command: &Command) -> Result<File<'_>, String> {
+    /// Like [`Self::parse`], for the flags of `command`.
+    ///
+    /// # Errors
+    /// Same as [`Self::parse`].
+    pub fn parse_for(&self, command: &Command) -> Result<File<'_>, String> {
         // The parser's messages can have several lines.
         let located = |error: toml::de::Error, byte| {
             self.at(error.span().map_or(byte, |span| span.start), &error.message().replace('\n', " "))

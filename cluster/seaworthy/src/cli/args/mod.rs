@@ -184,14 +184,26 @@ pub struct UpArgs {
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<String>,
     #[command(flatten)]
+    pub restart: RestartArgs,
+    #[command(flatten)]
     pub options: OptionArgs,
+}
+
+// The flags of every command whose data directory remembers settings.
+#[derive(Debug, Default, Args)]
+pub struct RestartArgs {
+    /// Settings that return to their defaults, such as disable,audit-log-path, or '*' for all. Without this, most
+    /// settings that are left out keep their values from the last start. Can be repeated.
+    #[arg(long, value_name = "NAMES")]
+    pub forget: Vec<String>,
 }
 
 /// The container runtime of a node, with its settings.
 #[derive(Clone, Debug, Default, Args)]
 pub struct RuntimeArgs {
     /// Container runtime: `hollow` to simulate containers, `containerd` to start a containerd for this node, or
-    /// unix:///PATH to use the existing runtime that listens on this socket. [default: hollow]
+    /// unix:///PATH to use the existing runtime that listens on this socket. [default: that of the last start,
+    /// initially hollow]
     #[arg(long, value_name = "RUNTIME")]
     pub runtime: Option<String>,
     /// Mirror to pull a registry's images from before trying the registry itself; `*` matches any registry. Can be
@@ -255,8 +267,8 @@ cluster's certificate authority and the tokens with which others join, and keeps
 servers need only --join and the token. A server with an empty directory replaces the member of its name, unless \
 that still answers.
 
-The data directory remembers the server's name, addresses and CIDR ranges. A configuration file has the same names \
-as the flags.
+The data directory remembers the server's name, addresses, CIDR ranges and most other settings. A configuration file \
+has the same names as the flags.
 
 Examples:
   Run three servers on one machine, each in its own terminal:
@@ -326,6 +338,8 @@ pub struct ServerArgs {
     #[arg(long, value_name = "N")]
     pub store_format: Option<String>,
     #[command(flatten)]
+    pub restart: RestartArgs,
+    #[command(flatten)]
     pub aws: AwsServerArgs,
     #[command(flatten)]
     pub options: OptionArgs,
@@ -389,6 +403,8 @@ pub struct AgentArgs {
     /// stay. The agent must not be running.
     #[arg(long)]
     pub uninstall: bool,
+    #[command(flatten)]
+    pub restart: RestartArgs,
     #[command(flatten)]
     pub aws: AwsAgentArgs,
 }

@@ -2,13 +2,15 @@
 
 use crate::agent::process::{AgentProcess, AgentProcessConfig};
 use crate::agent::{AgentProcessError, Uninstalled};
-use crate::cli::args::config_file::{Setting, Source};
+use crate::cli::args::config_file::{File, Setting, Source};
 use crate::cli::args::containers::Containers;
 use crate::cli::args::server_addresses::{self, address, named};
 use crate::cli::args::{AgentArgs, ServerArgs};
-use crate::cli::commands::up::default_dir;
+use crate::cli::commands::up::data_dir;
 use crate::cli::console::{FAILED, REFUSED, SUCCESS, USAGE, ended, fail, homes, read, say};
 use crate::cli::log_files;
+use crate::cli::restart::Remembered;
+use crate::data_dir::Purpose;
 use crate::pki::join::JoinToken;
 use crate::server::ServerProcessError;
 use crate::server::membership::Named;
@@ -85,7 +87,7 @@ pub fn server_config(
     }
     let names = file.all(args.tls_names, "tls-name");
     let config = ServerProcessConfig {
-        data_dir: data_dir(file.one(args.data_dir, "data-dir"), given, "server")?,
+        data_dir: own_dir(args.data_dir, &mut file, given, Purpose::Server)?,
         name: file.one(args.name, "name").map(|setting| setting.value),
         servers,
         address,
@@ -139,7 +141,7 @@ pub fn agent_config(
     let services = service_cidr(file.one(args.service_cidr, "service-cidr"))?;
     let containers = Containers::new(args.containers, &mut file);
     let config = AgentProcessConfig {
-        data_dir: data_dir(file.one(args.data_dir, "data-dir"), given, "agent")?,
+        data_dir: own_dir(args.data_dir, &mut file, given, Purpose::Agent)?,
         ip,
         runtime: RuntimeConfig { pods: pods.unwrap_or(PodRange::real()), services, ..containers.config()? },
         node,
@@ -182,20 +184,16 @@ pub async fn check(mut args: AgentArgs, given: &Given) -> Result<bool, String> {
 /// Returns a one-sentence message if the removal is incomplete.
 pub async fn uninstall(args: AgentArgs, given: &Given) -> Result<(), String> {
     let mut file = given.source.parse::<AgentArgs>()?;
-    let dir = data_dir(file.one(args.data_dir, "data-dir"), given, "agent")?;
+    let dir = own_dir(args.data_dir, &mut file, given, Purpose::Agent)?;
     let Uninstalled { pods, kept } = crate::agent::uninstall_node(&dir).await.map_err(|error| error.to_string())?;
     let kept = kept.iter().map(|path| format!("\nkept {path}, which is not the agent's")).collect::<String>();
     say(&format!("removed the node in {dir}, with {pods} pods{kept}")).map_err(|error| error.to_string())
 }
 
-fn data_dir(setting: Option<Setting<'_>>, given: &Given, role: &str) -> Result<String, String> {
-    let [data_home, home] = given.homes.clone();
-    match setting {
-        Some(setting) => Ok(setting.value),
-        None => default_dir(data_home, home)
-            .map(|dir| format!("{dir}-{role}"))
-            .ok_or_else(|| "no default data directory, because HOME is not set; choose one with --data-dir".to_owned()),
-    }
+fn own_dir(flag: Option<String>, file: &mut File<'_>, given: &Given, purpose: Purpose) -> Result<String, String> {
+    // `cli::restart` has applied this setting of the directory.
+    file.all(Vec::new(), "forget");
+    data_dir(file.one(flag, "data-dir").map(|setting| setting.value), given.homes.clone(), purpose)
 }
 
 fn token(
@@ -212,7 +210,7 @@ fn token(
 }
 
 /// Runs a server until it receives a stop signal or fails. A new server starts with the secrets of `prepared`.
-pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluster>) -> u8 {
+pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluster>, settings: Remembered) -> u8 {
     if let Err(error) = log_files::check_audit_log(&config.options).await {
         return fail(USAGE, &error);
     }
@@ -231,6 +229,7 @@ pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluste
         Ok(server) => server,
         Err(error) => return failed(&error),
     };
+    settings.save().await;
     let [servers, agents] = server.tokens();
     let _ = say(&format!(
         "kubeconfig: {}\ntoken for further servers: {servers}\ntoken for agents: {agents}",
@@ -251,7 +250,7 @@ pub async fn server(config: ServerProcessConfig, prepared: Option<PreparedCluste
 }
 
 /// Runs an agent until it receives a stop signal.
-pub async fn agent(config: AgentProcessConfig) -> u8 {
+pub async fn agent(config: AgentProcessConfig, settings: Remembered) -> u8 {
     if let Err(error) = log_files::check_access_log(&config.runtime).await {
         return fail(USAGE, &error);
     }
@@ -262,6 +261,8 @@ pub async fn agent(config: AgentProcessConfig) -> u8 {
     };
     match started {
         Ok(agent) => {
+            settings.save().await;
+            tracing::info!("the agent runs");
             rt::task::shutdown_signal().await;
             tracing::info!("shutting down");
             agent.shutdown().await;

@@ -5,6 +5,8 @@ use crate::cli::args::config_file::File;
 use crate::cli::args::containers::Containers;
 use crate::cli::console::{FAILED, USAGE, ended, fail, say};
 use crate::cli::log_files::{check_access_log, check_audit_log};
+use crate::cli::restart::Remembered;
+use crate::data_dir::Purpose;
 use crate::server::ServerProcessError;
 use crate::up::{Up, UpConfig, UpError};
 use roles::PodRange;
@@ -24,7 +26,7 @@ pub fn up_config(
     homes: [Option<String>; 2],
     read: impl Fn(&str) -> Result<String, String>,
 ) -> Result<UpConfig, String> {
-    let data_dir = data_dir(args.data_dir, homes)?;
+    let data_dir = data_dir(args.data_dir, homes, Purpose::Up)?;
     let runtime = Containers::of(args.containers).config()?;
     if runtime.is_real() && args.hollow_nodes.is_some() {
         return Err("--hollow-nodes cannot be combined with real containers: this machine is the only node".to_owned());
@@ -65,15 +67,27 @@ fn check_open_files(nodes: u32, limit: u64) -> Result<(), String> {
 /// # Errors
 /// Returns a one-sentence message if anything cannot be stopped.
 pub async fn reset(data_dir: Option<String>, homes: [Option<String>; 2]) -> Result<(), String> {
-    let dir = self::data_dir(data_dir, homes)?;
+    let dir = self::data_dir(data_dir, homes, Purpose::Up)?;
     let ended = crate::agent::end_containers(&dir).await.map_err(|error| error.to_string())?;
     say(&format!("stopped pods: {ended}")).map_err(|error| error.to_string())
 }
 
-/// Returns the data directory of `up`.
-fn data_dir(flag: Option<String>, [data_home, home]: [Option<String>; 2]) -> Result<String, String> {
+/// Returns the data directory of a command.
+///
+/// # Errors
+/// Returns a one-sentence message if there is neither a setting nor a default.
+pub fn data_dir(
+    flag: Option<String>,
+    [data_home, home]: [Option<String>; 2],
+    purpose: Purpose,
+) -> Result<String, String> {
+    let suffix = match purpose {
+        Purpose::Up => "",
+        Purpose::Server => "-server",
+        Purpose::Agent => "-agent",
+    };
     let none = "no default data directory, because HOME is not set; choose one with --data-dir";
-    flag.or_else(|| default_dir(data_home, home)).ok_or_else(|| none.to_owned())
+    flag.or_else(|| Some(default_dir(data_home, home)? + suffix)).ok_or_else(|| none.to_owned())
 }
 
 /// Returns the default data directory. As the XDG Base Directory Specification demands, relative paths are ignored.
@@ -84,7 +98,7 @@ pub fn default_dir(data_home: Option<String>, home: Option<String>) -> Option<St
 }
 
 /// Runs a cluster until it receives a stop signal or fails.
-pub async fn up(config: UpConfig) -> u8 {
+pub async fn up(config: UpConfig, settings: Remembered) -> u8 {
     let began = Instant::now();
     if let Err(error) = check_audit_log(&config.options).await.and(check_access_log(&config.runtime).await) {
         return fail(USAGE, &error);
@@ -97,6 +111,7 @@ pub async fn up(config: UpConfig) -> u8 {
         }
         Err(error) => return fail(FAILED, &error.to_string()),
     };
+    settings.save().await;
     let stopped = tokio::select! {
         biased;
         error = up.failed() => return fail(FAILED, &error.to_string()),

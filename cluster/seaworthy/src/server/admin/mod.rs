@@ -12,6 +12,7 @@ pub(crate) mod join;
 mod report;
 
 pub use client::{AdminClient, AdminError};
+pub(crate) use report::mebibytes;
 pub use report::{LastSnapshot, Report};
 
 use crate::pki::MASTERS;

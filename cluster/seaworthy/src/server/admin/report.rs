@@ -43,3 +43,8 @@ pub struct LastSnapshot {
     /// Path of its file; empty if the server does not know it.
     pub file: String,
 }
+
+/// Formats a size of the store for a message.
+pub(crate) fn mebibytes(bytes: u64) -> String {
+    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
+}

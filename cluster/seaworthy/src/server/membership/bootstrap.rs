@@ -11,7 +11,7 @@ use crate::pki::identity::Authority;
 use crate::pki::join::{self, JoinError, JoinToken, Role};
 use crate::pki::keyring::Keyring;
 use crate::server::ServerProcessError;
-use crate::server::admin::AdminClient;
+use crate::server::admin::{AdminClient, mebibytes};
 use crate::server::process::ServerProcessConfig;
 use remedy::Remedy;
 use roles::PodRange;
@@ -20,6 +20,7 @@ use rt::time::{Timestamp, sleep};
 use std::net::IpAddr;
 use std::time::Duration;
 use store::roster::NO_PEER;
+use store::server::MemberConfig;
 
 /// Delay between requests to the cluster.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -83,6 +84,7 @@ impl Bootstrap<'_> {
         let ranges = match (invitation, remembered) {
             (Some(invitation), _) => {
                 self.check_store(&invitation)?;
+                self.check_room(&invitation)?;
                 self.check_name_conflict(&invitation).await?;
                 if is_joining {
                     addresses::extend(&mut list, invitation.servers);
@@ -162,6 +164,20 @@ impl Bootstrap<'_> {
         Err(ServerProcessError::Config(format!("the cluster {kind} --etcd flags: {}", Remedy::UseClusterSettings)))
     }
 
+    fn check_room(&self, invitation: &Invitation) -> Result<(), ServerProcessError> {
+        let (own, needed) = (MemberConfig::quota(self.config.options.quota_bytes), invitation.needed_quota_bytes());
+        if own >= needed {
+            return Ok(());
+        }
+        let [bytes, quota, own, needed] = [invitation.bytes, invitation.quota_bytes, own, needed].map(mebibytes);
+        Err(ServerProcessError::Config(format!(
+            "{} cannot join: it would lower the cluster's quota from {quota} to {own}, and the store with its {bytes} \
+             needs {needed}; {}",
+            self.own.name,
+            Remedy::AddMemory
+        )))
+    }
+
     /// Refuses to replace a running member with a wrong clock. The store considers it lost, because its handshakes
     /// fail.
     async fn check_name_conflict(&self, invitation: &Invitation) -> Result<(), ServerProcessError> {
@@ -181,8 +197,10 @@ impl Bootstrap<'_> {
         let has_keys = Keyring::is_in(self.dir).await?;
         let keyring = if has_keys { Some(Keyring::read_identities(self.dir).await?) } else { None };
         Ok(match (keyring, &self.config.token) {
-            (None, None) if !self.config.join.is_empty() => return Err(token_missing()),
-            (None, None) if self.stage == Stage::Member && !others.is_empty() => {
+            (None, None) if !self.config.join.is_empty() || self.stage == Stage::Joining => {
+                return Err(token_missing());
+            }
+            (None, None) if !self.stage.is_provisional() && !others.is_empty() => {
                 return Err(ClusterError::KeysMissing(self.config.data_dir.clone()).into());
             }
             (None, None) => {
@@ -262,7 +280,8 @@ fn token_missing() -> ServerProcessError {
 
 fn no_server_to_join() -> ServerProcessError {
     ServerProcessError::Config(format!(
-        "this server is to join a cluster, but no other server is given; {}",
+        "this server is to join a cluster, but no other server is given; {}. Only an empty data directory founds a \
+         cluster",
         Remedy::GiveJoin
     ))
 }

@@ -79,6 +79,19 @@ pub(super) struct Invitation {
     pub(super) ranges: Ranges,
     #[serde(default)]
     pub(super) etcd: bool,
+    /// The size and the quota of an embedded store; 0 from older releases.
+    #[serde(default)]
+    pub(super) bytes: u64,
+    #[serde(default)]
+    pub(super) quota_bytes: u64,
+}
+
+impl Invitation {
+    /// Returns the lowest quota with which a server may join, since the lowest applies to all. It leaves the store room
+    /// to double, or else half of the room that it has now, so that a full cluster can still replace a server.
+    pub(super) fn needed_quota_bytes(&self) -> u64 {
+        self.bytes.saturating_mul(2).min(self.bytes.midpoint(self.quota_bytes)).min(self.quota_bytes)
+    }
 }
 
 impl MemberRole {
@@ -159,7 +172,11 @@ impl Tracker {
             return Err(refused(why.clone()));
         }
         let servers = self.members().await.members.into_iter().map(|member| member.server).collect();
-        Ok(Invitation { servers, ranges: self.known().ranges, etcd: self.store.is_etcd() })
+        let (bytes, quota_bytes) = match &self.store {
+            StoreHandle::Embedded(local) => (local.view().bytes, local.quota_bytes()),
+            StoreHandle::Etcd(_) => (0, 0),
+        };
+        Ok(Invitation { servers, ranges: self.known().ranges, etcd: self.store.is_etcd(), bytes, quota_bytes })
     }
 
     async fn remove(&self, RemoveRequest { member: wanted }: RemoveRequest) -> Result<Removal, Status> {
@@ -205,4 +222,18 @@ impl Tracker {
 
 fn refused(why: String) -> Status {
     Status::new(409, "Conflict", why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_join_leaves_the_store_room() {
+        let needed = |bytes, quota_bytes| {
+            Invitation { servers: Vec::new(), ranges: Ranges::default(), etcd: false, bytes, quota_bytes }
+                .needed_quota_bytes()
+        };
+        assert_eq!([needed(39, 6000), needed(80, 100), needed(120, 100), needed(0, 0)], [78, 90, 100, 0]);
+    }
 }

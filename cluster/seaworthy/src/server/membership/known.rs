@@ -37,6 +37,9 @@ pub(crate) struct KnownCluster {
     /// True from a restore or a recovery without `--force` until a start has found the old cluster gone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unchecked: bool,
+    /// The highest quota that this server has had, by which `status` tells that its memory has shrunk.
+    #[serde(default)]
+    pub(crate) highest_quota_bytes: u64,
 }
 
 /// A server with the addresses at which others reach it.
@@ -62,8 +65,8 @@ impl KnownCluster {
     /// Returns the state with which a server starts. It keeps the history of the last run.
     pub(crate) fn new(own: Named, others: Vec<Named>, ranges: Ranges, last: Option<Self>) -> Self {
         let Some(last) = last else {
-            let (former, relatives) = Default::default();
-            return Self { own, others, ranges, family: None, former, relatives, is_unchecked: false };
+            let (family, former, relatives, is_unchecked, highest_quota_bytes) = Default::default();
+            return Self { own, others, ranges, family, former, relatives, is_unchecked, highest_quota_bytes };
         };
         let left = (last.own.api != own.api && last.own.peer != NO_PEER).then_some(last.own.api);
         let relatives = bounded(left.into_iter().chain(last.relatives));

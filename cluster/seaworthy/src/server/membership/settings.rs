@@ -91,7 +91,12 @@ pub(crate) fn differences(servers: &[(&str, &Settings)]) -> Vec<String> {
         let shown = |value: &str| if value.is_empty() { "not set".to_owned() } else { value.to_owned() };
         problems.extend(rest.iter().map(|(value, names)| {
             let (names, most, remedy) = (names.join(", "), most.join(", "), Remedy::UseClusterSettings);
-            format!("{names}: {flag} is {}, but {} on {most}; {remedy}", shown(value), shown(usual))
+            let forget = if usual.is_empty() {
+                format!(", and --forget {}", flag.trim_start_matches('-'))
+            } else {
+                String::new()
+            };
+            format!("{names}: {flag} is {}, but {} on {most}; {remedy}{forget}", shown(value), shown(usual))
         }));
     }
     problems
@@ -114,7 +119,7 @@ mod tests {
             differences(&[("s1", &other), ("s2", &usual), ("s3", &older)]),
         ];
         expect![[r#"
-            s1: --disable is ingress, but not set on s2, s3; restart it with the same flags as the other servers
+            s1: --disable is ingress, but not set on s2, s3; restart it with the same flags as the other servers, and --forget disable
             s2: --disable is not set, but ingress on s1; restart it with the same flags as the other servers"#]]
         .assert_eq(&found.concat().join("\n"));
     }

@@ -1,7 +1,9 @@
 //! The marker file `provisional`, which exists from before a directory's first keys until its store has an ID.
 //!
-//! Keys without the marker therefore prove that a directory has been part of a cluster, even with an older release.
+//! Keys or a `cluster.json` without the marker therefore prove that a directory has been part of a cluster, even with
+//! an older release.
 
+use super::KnownCluster;
 use crate::data_dir::UNFINISHED;
 use crate::pki::join::Role;
 use crate::pki::keyring::Keyring;
@@ -15,9 +17,8 @@ const FILE: &str = "provisional";
 const FOUNDING: &str = "founding\n";
 /// A founder that has fetched its keys from another server, whose ranges it must therefore take too.
 const FETCHED: &str = "fetched\n";
+/// A directory that was told to join must not found a cluster of its own if `--join` is left out.
 const JOINING: &str = "joining\n";
-/// A directory whose join was refused must not found a cluster of its own if `--join` is left out.
-const REFUSED: &str = "refused\n";
 
 /// The progress of a data directory towards membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,10 +42,11 @@ impl Stage {
         }
         let joins = match (Keyring::is_in(dir).await?, files::read(dir, FILE).await.map_err(failed)?) {
             (true, None) => return Ok(Self::StoreLost),
+            (false, None) if KnownCluster::read(dir.path()).await?.is_some() => return Ok(Self::StoreLost),
             (true, Some(mark)) if mark == FETCHED && !joins => return Ok(Self::Founding),
             (true, Some(mark)) => joins || mark != FOUNDING,
-            (false, Some(mark)) if mark == REFUSED => return Ok(Self::Joining),
-            (false, _) => joins,
+            (false, Some(mark)) => joins || (mark != FOUNDING && mark != FETCHED),
+            (false, None) => joins,
         };
         let (stage, mark) = if joins { (Self::Joining, JOINING) } else { (Self::Founding, FOUNDING) };
         files::replace(dir, FILE, mark).await.map_err(failed)?;
@@ -88,11 +90,6 @@ impl Stage {
         }
         let tokens = [Role::Server, Role::Agent].map(token_file);
         let erased = async {
-            if dir.exists(crate::pki::disk::KEYRING_FILE).await?
-                && files::read(dir, FILE).await? == Some(JOINING.into())
-            {
-                files::replace(dir, FILE, REFUSED).await?;
-            }
             for name in ["kubeconfig", &tokens[0], &tokens[1]].into_iter().chain(crate::pki::disk::FILES) {
                 dir.remove_if_exists(name).await?;
             }

@@ -18,9 +18,10 @@ use crate::pki::join::{CheckIn, Checked, JoinRequest, node_user};
 use crate::server::admin::{Area, Report, json, not_found, parse};
 use crate::server::control_settings::SERVER_NAMES;
 use api::Status;
-use apiserver::machines::{Machine, TAG_ATTRIBUTE, TAG_SUFFIX, has_real_node, tag_of};
+use apiserver::machines::{Machine, TAG_ATTRIBUTE, foreign_refusal, has_real_node, new_tag, tag_of};
 use apiserver::{BoxFuture, ExtensionRequest, ExtensionResponse, ServerNames, User, node_alias};
 use ownership::Applicant;
+use remedy::Remedy;
 use roles::{Keys, PodRange, StoreHandle};
 use rt::time::Timestamp;
 use rt::tls::{Pair, TlsError, verify_past_client};
@@ -58,18 +59,21 @@ impl Nodes {
     /// Issues certificates to a machine that holds a node's name, or may take it.
     ///
     /// # Errors
-    /// 409 if the name is another machine's, 403 if the node is revoked, 400 if it cannot have its name or address,
-    /// or its pods could have no addresses.
+    /// 409 if the name is another machine's or a real node's, 403 if the node is revoked or of another cluster, 400 if
+    /// it cannot have its name or address, or its pods could have no addresses.
     pub(crate) async fn admit(&self, user: &User, request: &JoinRequest) -> Result<NodeCertificates, Status> {
         let (node, now) = (&request.name, Timestamp::now());
         if SERVER_NAMES.contains(&node.as_str()) {
             return Err(Status::bad_request(format!("{node:?} is reserved for the API server; choose another name")));
         }
+        let tree = self.store.tree().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        // This certificate is not verified, because it can only lead to a refusal.
+        let past = request.past.as_ref().and_then(|keys| rt::tls::read(&keys.certificate).ok());
+        if let Some(why) = past.and_then(|past| foreign_refusal(&tree, node, tag_of(&past.subject))) {
+            return Err(Status::new(403, "Forbidden", format!("{why}. To move it here, {}", Remedy::RejoinAgent)));
+        }
         // A cluster that already has real nodes gets its pod addresses from a CNI plugin.
-        if request.is_real
-            && self.api.loopback_pods
-            && !has_real_node(&self.store.tree().await.map_err(|error| Status::unavailable(error.to_string()))?)
-        {
+        if request.is_real && self.api.loopback_pods && !has_real_node(&tree) {
             return Err(Status::bad_request(format!(
                 "{node} runs real containers, but the cluster's pod range is for hollow nodes; restart all servers \
                  with a range outside 127.0.0.0/8, such as --pod-cidr {}, and then start this agent again",
@@ -86,7 +90,7 @@ impl Nodes {
                 "{ip} is also a server's address; upgrade this agent to share it"
             )));
         }
-        let (applicant, tag) = (self.applicant(user, request), format!("m{}{TAG_SUFFIX}", &secret()[..32]));
+        let (applicant, tag) = (self.applicant(user, request), new_tag(&tree, &format!("m{}", &secret()[..32])));
         let decide = |name: &_| ownership::claim(name, &applicant, &tag);
         let Machine { tag, .. } = records::update(&self.store, node, decide).await?;
         let keys = |issued: Result<Pair, TlsError>| issued.map(Keys::from).map_err(Status::internal);
@@ -117,7 +121,12 @@ impl Nodes {
             ..machine
         };
         let stored = Machine::read(&self.store.latest(), node).unwrap_or_default();
-        let is_current = stored.trust == report.trust && stored.secret_hash == applicant.secret_hash;
+        // An agent of an earlier release does not remember its runtime.
+        if stored.is_real && !applicant.is_real {
+            return Ok(Checked { renew: true, clones: None, stand_by: true });
+        }
+        let is_current = (&stored.trust, &stored.secret_hash, stored.is_real)
+            == (&report.trust, &applicant.secret_hash, applicant.is_real);
         let mut machine = observed(stored.clone());
         if (!is_current || machine != stored) && self.store.format() >= Format::ROSTER {
             match records::update(&self.store, node, |name| ownership::claim(name, &applicant, "").map(observed)).await
@@ -147,7 +156,7 @@ impl Nodes {
         };
         let secret = Some(request.machine.as_bytes()).filter(|secret| !secret.is_empty());
         let secret_hash = secret.map(hmac_sha256::Hash::hash).map(hex::encode).unwrap_or_default();
-        Applicant { tag, secret_hash, has_token: user.name != own }
+        Applicant { tag, secret_hash, has_token: user.name != own, is_real: request.is_real }
     }
 
     /// Returns the names for a node's serving certificate: its address and its name, unless an API server uses them.

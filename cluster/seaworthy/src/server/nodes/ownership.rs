@@ -2,6 +2,8 @@
 //!
 //! **Invariant:** a name changes owner only while no Node has it
 //! (`a_name_stays_with_its_machine_until_the_node_is_deleted`).
+//! **Invariant:** the name of a real node never goes to a hollow one
+//! (`a_real_node_is_not_reinstalled_as_a_hollow_one`).
 
 use api::Status;
 use apiserver::machines::Machine;
@@ -30,11 +32,26 @@ pub(super) struct Applicant {
     pub(super) secret_hash: String,
     /// False if it has only a certificate, which can keep a name but not claim one.
     pub(super) has_token: bool,
+    /// True if it runs real containers.
+    pub(super) is_real: bool,
 }
 
 /// Returns the record after a machine has requested a name. A new holder gets `new_tag`.
 pub(super) fn claim(name: &Name, applicant: &Applicant, new_tag: &str) -> Result<Machine, Status> {
-    let Applicant { tag, secret_hash, has_token } = applicant;
+    let holder = holder(name, applicant, new_tag)?;
+    if !applicant.is_real && name.machine.as_ref().is_some_and(|machine| machine.is_real) {
+        let why = format!(
+            "{} is the name of a node with real containers, and this agent's are hollow; set --runtime, or choose \
+             another name",
+            name.node
+        );
+        return Err(Status::new(409, "Conflict", why));
+    }
+    Ok(Machine { is_real: applicant.is_real, ..holder })
+}
+
+fn holder(name: &Name, applicant: &Applicant, new_tag: &str) -> Result<Machine, Status> {
+    let Applicant { tag, secret_hash, has_token, .. } = applicant;
     let node = &name.node;
     // Without a record, any certificate for the name is its holder's.
     let holder = name.machine.clone().or_else(|| tag.clone().map(|tag| Machine { tag, ..Machine::default() }));
@@ -90,7 +107,8 @@ mod tests {
 
     /// Claims the name with the token, and returns the new record or the status code.
     fn try_claim(name: &Name, tag: Option<&str>, secret: &str) -> String {
-        let applicant = Applicant { tag: tag.map(str::to_owned), secret_hash: secret.to_owned(), has_token: true };
+        let applicant =
+            Applicant { tag: tag.map(str::to_owned), secret_hash: secret.to_owned(), has_token: true, is_real: false };
         claim(name, &applicant, "new")
             .map_or_else(|it| it.code.to_string(), |it| format!("{}/{}", it.tag, it.secret_hash))
     }
@@ -105,7 +123,8 @@ mod tests {
             assert_eq!(try_claim(&name(record, false), None, "b"), "new/b");
         }
         assert_eq!(try_claim(&name("t/a", true), Some(""), "b"), "409");
-        let former = Applicant { tag: Some("u".to_owned()), secret_hash: "b".to_owned(), has_token: false };
+        let former =
+            Applicant { tag: Some("u".to_owned()), secret_hash: "b".to_owned(), has_token: false, is_real: false };
         assert!(claim(&name("t/a", false), &former, "new").is_err());
     }
 

@@ -87,7 +87,12 @@ pub struct ServerStatus {
     pub revision: i64,
     /// Size of keys and values, with their history.
     pub bytes: u64,
+    /// The quota that applies: the lowest of all members.
     pub quota_bytes: u64,
+    /// The quota of this server itself; 0 from older releases, and with etcd.
+    pub own_quota_bytes: u64,
+    /// The highest quota that another member has, or that this server has had.
+    pub highest_quota_bytes: u64,
     /// IDs of the members whose state has another hash than this one's.
     pub diverged: Vec<u64>,
     /// IDs of the members that it has heard in the last seconds.
@@ -114,15 +119,17 @@ impl ServerStatus {
         };
         match store {
             StoreHandle::Embedded(local) => {
-                let view = local.view();
+                let (view, health) = (local.view(), local.health());
                 Self {
                     cluster_id: format!("{:016x}", view.cluster),
                     term: view.term,
                     applied: view.applied,
                     bytes: view.bytes,
                     quota_bytes: local.quota_bytes(),
-                    diverged: local.health().diverged,
-                    heard: local.health().members.into_keys().collect(),
+                    own_quota_bytes: health.members.get(&view.member).map_or(0, |own| own.quota_bytes),
+                    highest_quota_bytes: health.members.values().map(|it| it.quota_bytes).max().unwrap_or(0),
+                    diverged: health.diverged,
+                    heard: health.members.into_keys().collect(),
                     ..common
                 }
             }
@@ -238,7 +245,9 @@ impl StatusEndpoint {
     fn own(&self) -> ServerStatus {
         let mut report = self.areas.report();
         self.report(&mut report);
-        ServerStatus::of(&self.tracker.store, report)
+        let mut status = ServerStatus::of(&self.tracker.store, report);
+        status.highest_quota_bytes = status.highest_quota_bytes.max(self.tracker.known().highest_quota_bytes);
+        status
     }
 
     async fn cluster(&self) -> Result<ClusterStatus, Status> {

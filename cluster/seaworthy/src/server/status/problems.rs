@@ -1,8 +1,8 @@
 //! Finds the problems that need an operator's attention. Does no I/O.
 
 use super::{Absence, ServerStatus, StatusResult, clocks};
-use crate::server::admin::Report;
 use crate::server::admin::clock::Unverified;
+use crate::server::admin::{Report, mebibytes};
 use crate::server::membership::{MemberInfo, MemberRole, settings};
 use remedy::Remedy;
 use roles::alarm::{CHANGE_MEMBERS, HEAR, RELY_ON, SERVE};
@@ -186,14 +186,7 @@ fn operational_problems(server: &ServerStatus) -> Vec<String> {
     problems.extend(server.diverged.iter().map(|id| {
         format!("alarm: its data differs from that of member {id}; save a snapshot of each, then replace the wrong one")
     }));
-    let percent = server.bytes.saturating_mul(100).checked_div(server.quota_bytes).unwrap_or(0);
-    if percent >= QUOTA_PERCENT && server.etcd.is_some() {
-        problems.push(format!("etcd uses {percent}% of its quota; compact and defragment it, or raise the quota"));
-    } else if percent >= QUOTA_PERCENT {
-        problems.push(format!(
-            "the store uses {percent}% of its quota; delete objects, or raise the memory and --quota-bytes"
-        ));
-    }
+    problems.extend(space_problem(server));
     let rotations = server.report.rotations.iter();
     problems.extend(
         rotations
@@ -201,6 +194,27 @@ fn operational_problems(server: &ServerStatus) -> Vec<String> {
     );
     problems.extend(server.report.problems.iter().cloned());
     problems
+}
+
+/// Advises to delete objects only if a low quota of single servers is not the cause. Those servers report it.
+fn space_problem(server: &ServerStatus) -> Option<String> {
+    let usage = |quota| server.bytes.saturating_mul(100).checked_div(quota).filter(|it| *it >= QUOTA_PERCENT);
+    let percent = usage(server.quota_bytes)?;
+    if server.etcd.is_some() {
+        return Some(format!("etcd uses {percent}% of its quota; compact and defragment it, or raise the quota"));
+    }
+    if usage(server.highest_quota_bytes.max(server.quota_bytes)).is_some() {
+        return Some(format!(
+            "the store uses {percent}% of its quota; delete objects, or raise the memory and --quota-bytes"
+        ));
+    }
+    let percent = usage(server.own_quota_bytes)?;
+    let [own, highest] = [server.own_quota_bytes, server.highest_quota_bytes].map(mebibytes);
+    Some(format!(
+        "its memory or its --quota-bytes lowers the cluster's quota from {highest} to {own}, and the store uses \
+         {percent}% of that; {}",
+        Remedy::AddMemory
+    ))
 }
 
 /// Returns the problems of certificates that are not valid yet, or expire soon.

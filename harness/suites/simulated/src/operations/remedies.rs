@@ -87,6 +87,7 @@ pub(super) const ORDER: &[Remedy] = {
         ReturnFiles,
         RepeatCommand,
         UseClusterSettings,
+        AddMemory,
         RunNewestVersion,
         FinishUpgrade,
         GiveToken,
@@ -103,6 +104,7 @@ pub(super) const ORDER: &[Remedy] = {
         SeparateClones,
         RejoinAgent,
         ReplaceNode,
+        UninstallNode,
         GiveAgentToken,
         GiveServer,
         RepairNode,
@@ -177,6 +179,7 @@ fn follow(advice: &Advice, situation: &Situation, site: &Site) -> Option<Vec<(Ho
             for (host, unit) in site.units.iter().filter(|(host, _)| host.is_server()) {
                 // A server that has none of these flags takes the ranges of its cluster.
                 let usual = unit.usual.clone().without("service-cidr").without("pod-cidr");
+                let usual = usual.without("forget").with("forget", "*");
                 actions.extend((unit.given != usual).then(|| (*host, Action::start(usual))));
             }
             Some(actions)
@@ -215,8 +218,9 @@ fn follow(advice: &Advice, situation: &Situation, site: &Site) -> Option<Vec<(Ho
             Some(host) => rejoin(&[*host]).filter(|_| situation.has_waited),
         },
         Remedy::StartAsUsual => on((*host)?, vec![Action::start(site.same_server((*host)?))]),
-        // Neither can help: every configured service has already been started, and no mistake damages a file.
-        Remedy::StartAllServers | Remedy::MoveFileAway => None,
+        // None can help: every configured service has already been started, and no mistake damages a file or takes
+        // memory away.
+        Remedy::StartAllServers | Remedy::MoveFileAway | Remedy::AddMemory => None,
         Remedy::StartOrRecover => recover(),
         Remedy::ReturnFiles => {
             let host = (*host)?;
@@ -243,7 +247,7 @@ fn follow(advice: &Advice, situation: &Situation, site: &Site) -> Option<Vec<(Ho
         }
         Remedy::GiveServer => new_agent((*host)?, Vec::new()),
         Remedy::RejoinAgent => new_agent((*host)?, vec![Action::Stop, Action::Erase("/data/agent.json".to_owned())]),
-        Remedy::ReplaceNode => {
+        Remedy::ReplaceNode | Remedy::UninstallNode => {
             let host = (*host)?;
             new_agent(host, vec![Action::Stop, Action::erase_data(), Action::DeleteNode(host.to_string())])
         }

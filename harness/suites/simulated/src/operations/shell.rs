@@ -252,7 +252,7 @@ impl Shell {
                 let setting = |flag: &str| {
                     let values: Vec<&String> =
                         arguments.flags.iter().filter(|it| it.0 == flag).map(|it| &it.1).collect();
-                    let is_list = matches!(flag, "server" | "join" | "disable");
+                    let is_list = matches!(flag, "server" | "join" | "disable" | "forget");
                     if is_list { format!("{flag}={values:?}") } else { format!("{flag}={:?}", values[0]) }
                 };
                 let flags: BTreeSet<&str> = arguments.flags.iter().map(|(flag, _)| *flag).collect();
