@@ -43,9 +43,9 @@ pub(crate) struct Version<'a> {
 
 impl Entry<'_> {
     /// Returns whether the orchestrator created this revision. Its keys begin with `/`, unlike those of the store's
-    /// test clients.
+    /// test clients. In an etcd, it also shares one key with kube-apiserver.
     pub(crate) fn is_from_orchestrator(&self) -> bool {
-        self.events.iter().all(|event| key_of(event).starts_with('/'))
+        self.events.iter().all(|event| key_of(event).starts_with('/') || key_of(event) == "compact_rev_key")
     }
 }
 

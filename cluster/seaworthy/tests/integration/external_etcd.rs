@@ -219,7 +219,7 @@ fn a_missing_permission_is_named_with_its_remedy() {
 fn an_unsuitable_etcd_is_refused() {
     let mut cluster = Cluster::real("etcd-refused");
     for (variable, name, flags, code, message) in [
-        ("OLD_ETCD", "e7", "", 1, "can omit changes from a watch"),
+        ("OLD_ETCD", "e7", "", 1, "can return stale data"),
         ("ETCD", "e8", "--max-txn-ops 64", 1, "--max-txn-ops 128"),
         ("ETCD", "e9", "", REFUSED, "/registry/pods/default/web"),
     ] {

@@ -12,7 +12,7 @@ pub(crate) const FULL: &str = "etcd is out of space; run `etcdctl compact`, `etc
 pub enum Error {
     #[error("{}", cause(.0))]
     Request(#[from] ClientError),
-    #[error("etcd {0} can omit changes from a watch; upgrade it to 3.4.36, 3.5.18, 3.6.0 or a later version")]
+    #[error("etcd {0} can return stale data; upgrade it to 3.4.42, 3.5.28, 3.6.9 or a later version")]
     Version(String),
     #[error("etcd allows too few operations in a transaction; start it with --max-txn-ops {MAX_TXN_OPS} or more")]
     TooFewOperations,
@@ -20,6 +20,11 @@ pub enum Error {
         "etcd holds the key {0:?}, which is not this cluster's; nothing was written. Choose an empty --etcd-prefix"
     )]
     ForeignKey(String),
+    #[error(
+        "--etcd-prefix lies within {0}, whose cluster would take these keys for its own; nothing was written. Choose \
+         a prefix beside it"
+    )]
+    Nested(String),
     #[error("a restore into this --etcd-prefix has not finished; repeat `seaworthy snapshot restore`")]
     Unfinished,
     #[error(

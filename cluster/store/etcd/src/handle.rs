@@ -89,7 +89,7 @@ impl EtcdStore {
         state.keyspace.as_ref().map(|keyspace| (keyspace.endpoint.clone(), state.status.clone()))
     }
 
-    /// Returns the cause if this server's last two compactions of etcd have failed.
+    /// Returns the cause if this server's last two compactions of etcd have failed, and nothing else compacts it.
     pub fn compaction_problem(&self) -> Option<String> {
         self.state().compaction_problem.clone()
     }

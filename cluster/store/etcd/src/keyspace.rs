@@ -19,7 +19,7 @@ use store::{
 pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time limit of a write, as in the embedded store's client.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Size and time limit of a page of a listing. The size is kubectl's.
 const PAGE_KEYS: i64 = 500;
@@ -66,6 +66,20 @@ impl Keyspace {
         marker.check_format(Format::LATEST)?;
         (self.offset, self.marked_at) = (marker.offset, kv.mod_revision);
         Ok(Some(marker))
+    }
+
+    /// Checks that no cluster has a prefix around this one.
+    pub(crate) async fn check_not_nested(&self) -> Result<(), Error> {
+        for outer in self.prefix.match_indices('/').skip(1).map(|(end, _)| &self.prefix[..end]) {
+            let request = RangeRequest { key: [outer.as_bytes(), &MARKER].concat().into(), ..RangeRequest::default() };
+            match within(MEMBER_TIMEOUT, self.connection.range(request)).await {
+                Ok(found) if !found.kvs.is_empty() => return Err(Error::Nested(outer.to_owned())),
+                // etcd's user may have no permission there.
+                Ok(_) | Err(ClientError::Unavailable(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn foreign(&self, key: &[u8]) -> Error {
@@ -170,9 +184,9 @@ impl Keyspace {
         within(MEMBER_TIMEOUT, self.connection.time_to_live(lease)).await
     }
 
-    /// Compacts all of etcd, not only this prefix.
-    pub(crate) async fn compact(&self, revision: i64) -> Result<(), ClientError> {
-        within(WRITE_TIMEOUT, self.connection.compact(self.etcd_revision(revision))).await
+    /// Returns the connection, for requests about all of etcd.
+    pub(crate) fn unprefixed(&self) -> &dyn Connection {
+        &*self.connection
     }
 
     pub(crate) async fn watch(&self, revision: i64) -> Result<OpenWatch, ClientError> {
@@ -229,7 +243,10 @@ fn all(revision: i64) -> RangeRequest {
     RangeRequest { key: ALL.0, range_end: ALL.1, revision, ..RangeRequest::default() }
 }
 
-async fn within<T>(limit: Duration, request: impl Future<Output = Result<T, ClientError>>) -> Result<T, ClientError> {
+pub(crate) async fn within<T>(
+    limit: Duration,
+    request: impl Future<Output = Result<T, ClientError>>,
+) -> Result<T, ClientError> {
     let late = |_| Err(ClientError::Unknown(format!("etcd did not answer within {} s", limit.as_secs())));
     timeout(limit, request).await.unwrap_or_else(late)
 }

@@ -15,8 +15,8 @@
 //! `a_server_stops_if_its_keys_are_deleted`).
 //! **Invariant:** a server stops for lost writes only after a write has confirmed the loss
 //! (`a_stale_read_does_not_stop_a_server`).
-//! **Invariant:** etcd's history is compacted only on request (`etcd_is_compacted_only_on_request`).
 
+mod compaction;
 mod connection;
 mod error;
 mod handle;

@@ -1,18 +1,15 @@
 //! The tasks of a server on etcd, and their configuration.
 
-use crate::records::{self, Identity, MARKER};
-use crate::{Dialer, Error, EtcdStore, registration, session};
+use crate::records::{self, Identity};
+use crate::{Dialer, Error, EtcdStore, compaction, registration, session};
 use bytes::Bytes;
 use rt::task::{AbortOnDrop, BoxFuture, supervise};
-use rt::time::{sleep, timeout};
+use rt::time::timeout;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use store::roster::MemberAddress;
-use store::{ClientError, Format, RefusedKind, Store};
-
-/// Age of etcd's history at which a warning about missing compaction is logged.
-const UNCOMPACTED_WARNING_AGE: Duration = Duration::from_secs(6 * 3600);
+use store::{Format, Store};
 
 /// Time for which a shutdown tries to remove the heartbeat, which otherwise expires.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -58,7 +55,7 @@ impl Mirror {
     pub fn start(config: Config, server: ServerConfig) -> Self {
         assert!(!config.endpoints.is_empty(), "etcd has an endpoint");
         let store = EtcdStore::new(config, server);
-        let _tasks = [spawn("etcd-session", &store, session::run), spawn("etcd-compaction", &store, compact)];
+        let _tasks = [spawn("etcd-session", &store, session::run), spawn("etcd-compaction", &store, compaction::run)];
         Self { registration: spawn("etcd-registration", &store, registration::run), _tasks, store }
     }
 
@@ -108,31 +105,4 @@ fn spawn<F: Future<Output = Error> + Send + 'static>(
             }
         }
     })
-}
-
-/// Compacts etcd at the revision of one interval ago. Without an interval, only checks that it is compacted externally.
-async fn compact(store: EtcdStore) -> Error {
-    let interval = store.0.config.compaction_interval;
-    let first = store.until(|state| state.keyspace.as_ref().map(|_| state.tree.revision())).await;
-    let mut has_failed = false;
-    loop {
-        let revision = store.latest().revision();
-        sleep(interval.unwrap_or(rt::knobs::timer("uncompacted etcd warning", UNCOMPACTED_WARNING_AGE))).await;
-        let Ok(keyspace) = store.keyspace().await else { continue };
-        if interval.is_some() {
-            let failure = match keyspace.compact(revision).await {
-                Ok(()) | Err(ClientError::Refused(RefusedKind::Compacted(_))) => None,
-                Err(error) => Some(format!("cannot compact etcd, which will fill up: {}", Error::from(error))),
-            };
-            failure.iter().for_each(|failure| tracing::warn!("{failure}"));
-            // A single failure may be a change of etcd's leader.
-            let has_failed_before = std::mem::replace(&mut has_failed, failure.is_some());
-            store.state().compaction_problem = failure.filter(|_| has_failed_before);
-        } else if keyspace.get(MARKER, first).await.is_ok() {
-            tracing::warn!(
-                "etcd has not been compacted since this server started, and will fill up; set \
-                 --etcd-compaction-interval, or etcd's --auto-compaction-retention"
-            );
-        }
-    }
 }

@@ -5,7 +5,7 @@ use crate::error::{FULL, unavailable};
 use crate::handle::State;
 use crate::keyspace::{Keyspace, MEMBER_TIMEOUT, failure_at};
 use crate::records::{self, ALL, MARKER, Marker, SERVERS, Servers};
-use crate::{Error, EtcdStore, version};
+use crate::{Error, EtcdStore};
 use bytes::Bytes;
 use rt::time::{Instant, sleep, timeout};
 use std::collections::BTreeMap;
@@ -87,6 +87,7 @@ async fn identify(store: &EtcdStore, keyspace: &mut Keyspace) -> Result<(), Erro
     let (known, server) = (store.state().identity.cluster, &store.0.server);
     let mut marker = keyspace.read_marker().await?;
     if marker.is_none() && known == 0 && server.may_found {
+        keyspace.check_not_nested().await?;
         let cluster = random_id();
         let first = Marker { cluster, format: server.format, offset: 0, complete: true };
         let authority = server.authorities.first().cloned().unwrap_or_default();
@@ -239,14 +240,6 @@ async fn update_status(store: &EtcdStore, keyspace: &Keyspace) -> Result<(), Cli
     let status = keyspace.status().await?;
     if status.is_full && !store.state().status.is_full {
         tracing::error!("{FULL}");
-    }
-    if status.version != store.state().status.version
-        && let Some(fixed) = version::fix_of_stale_reads(&status.version)
-    {
-        let (version, endpoint) = (&status.version, &keyspace.endpoint);
-        tracing::warn!(
-            "etcd {version} at {endpoint} can return stale data after a pause; upgrade it to {fixed} or later"
-        );
     }
     store.state().status = status;
     Ok(())

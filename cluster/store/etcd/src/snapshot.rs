@@ -57,7 +57,8 @@ async fn export(keyspace: &Keyspace, tree: &Tree) -> Result<StateMachine, Error>
 }
 
 /// Writes `state` under an empty prefix as the cluster `roster`, with revisions above `revision`. Servers that know
-/// `authority` may then join. A repeated call with the same cluster ID begins again. Returns the cluster's revision.
+/// `authority` may then join. A repeated call with the same cluster ID begins again, unless a server has joined.
+/// Returns the cluster's revision.
 ///
 /// # Errors
 /// The prefix has other keys, or etcd is unavailable or full.
@@ -72,10 +73,10 @@ pub async fn restore(
     match keyspace.read_marker().await? {
         Some(marker) if marker.cluster != roster.cluster => return Err(keyspace.foreign(&MARKER)),
         Some(_) => {
-            commit(&keyspace, vec![records::delete(ALL)]).await?;
+            discard_unused(&keyspace).await?;
             keyspace.read_marker().await?;
         }
-        None => {}
+        None => keyspace.check_not_nested().await?,
     }
     let offset = (revision - keyspace.revision().await?).max(0);
     let format = state.formats().agreed().max(Format::ROSTER);
@@ -87,6 +88,18 @@ pub async fn restore(
     import(&keyspace, state).await?;
     let (servers, marker) = (Servers { roster, authority }, Marker { complete: true, ..marker });
     commit(&keyspace, vec![records::put(SERVERS, &servers, 0), records::put(MARKER, &marker, 0)]).await
+}
+
+/// Deletes the keys of an earlier attempt. They are a cluster's data as soon as a server has joined.
+async fn discard_unused(keyspace: &Keyspace) -> Result<(), Error> {
+    let stored = keyspace.get(SERVERS, 0).await?.kvs.pop();
+    let is_unused =
+        stored.as_ref().map(records::parse::<Servers>).transpose()?.is_none_or(|it| it.roster.members.is_empty());
+    let unchanged = records::changed_at((SERVERS, Bytes::new()), stored.map_or(0, |kv| kv.mod_revision));
+    if is_unused && keyspace.txn(records::txn(vec![unchanged], vec![records::delete(ALL)])).await?.succeeded {
+        return Ok(());
+    }
+    Err(keyspace.foreign(&SERVERS))
 }
 
 async fn import(keyspace: &Keyspace, state: &StateMachine) -> Result<(), Error> {

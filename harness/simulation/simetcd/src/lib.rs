@@ -74,7 +74,7 @@ impl Connection for Member {
             if status.leader == 0 {
                 return Err(ClientError::Unavailable("etcdserver: no leader".to_owned()));
             }
-            Ok(MemberStatus { version: "3.6.0".to_owned(), bytes: status.bytes, ..MemberStatus::default() })
+            Ok(MemberStatus { version: "3.6.16".to_owned(), bytes: status.bytes, ..MemberStatus::default() })
         })
     }
 

@@ -10,6 +10,9 @@ use std::time::Duration;
 /// Not kube-apiserver's `/registry`, so that both can share an etcd.
 const DEFAULT_PREFIX: &str = "/seaworthy";
 
+/// The default of kube-apiserver.
+const DEFAULT_COMPACTION_INTERVAL: Duration = Duration::from_secs(300);
+
 /// Each key of a transaction repeats the prefix. This length fits in the space that the API server leaves in a request.
 const MAX_PREFIX_BYTES: usize = 64;
 
@@ -32,8 +35,8 @@ pub struct EtcdArgs {
     /// Prefix of the cluster's keys. The same for all servers. [default: /seaworthy]
     #[arg(long, value_name = "PREFIX")]
     pub etcd_prefix: Option<String>,
-    /// Interval at which a server compacts etcd, such as 5m. This discards the history of all of etcd's users.
-    /// [default: 0, never]
+    /// Interval at which servers compact etcd, or 0 for never. This discards the older history of all of etcd's users.
+    /// [default: 5m]
     #[arg(long, value_name = "DURATION")]
     pub etcd_compaction_interval: Option<String>,
 }
@@ -71,7 +74,8 @@ impl EtcdArgs {
             dialer: Arc::new(etcd::Remote(if is_secure { tls(files, read)? } else { ClientTls::default() })),
             endpoints: urls.into_iter().map(|(_, endpoint)| endpoint).collect(),
             prefix: named_prefix.map_or(Ok(DEFAULT_PREFIX.to_owned()), |setting| setting.read(prefix))?,
-            compaction_interval: every.map_or(Ok(None), |setting| setting.read(interval))?,
+            compaction_interval: every
+                .map_or(Ok(Some(DEFAULT_COMPACTION_INTERVAL)), |setting| setting.read(interval))?,
         }))
     }
 }
@@ -128,8 +132,10 @@ mod tests {
         let read = config("etcd-endpoints = ['http://a:1/,http://[::1]:2']\netcd-prefix = 'x/'").unwrap().unwrap();
         assert_eq!(
             (read.endpoints.join(" "), &*read.prefix, read.compaction_interval),
-            ("a:1 [::1]:2".into(), "/x", None)
+            ("a:1 [::1]:2".into(), "/x", Some(Duration::from_secs(300)))
         );
+        let never = config("etcd-endpoints = ['http://a:1']\netcd-compaction-interval = 0").unwrap().unwrap();
+        assert_eq!(never.compaction_interval, None);
         for (endpoints, more, expected) in [
             ("", "etcd-prefix = '/x'", "line 2: the other --etcd flags need"),
             ("'a:1'", "", "is not of the form"),

@@ -142,11 +142,11 @@ async fn call<R: Message + Default>(channel: &Channel, method: &str, request: im
 fn required_permission(method: &str) -> &'static str {
     match method {
         STATUS => {
-            "etcd 3.6.0 to 3.6.11 give their status only to the role root; upgrade etcd, or grant its user that role"
+            "etcd 3.6.9 to 3.6.11 give their status only to the role root; upgrade etcd, or grant its user that role"
         }
         COMPACT => {
-            "only the role root may compact etcd; grant its user that role, or replace --etcd-compaction-interval by \
-             etcd's --auto-compaction-retention"
+            "only the role root may compact etcd; grant its user that role, or start etcd with \
+             --auto-compaction-retention and the servers with --etcd-compaction-interval 0"
         }
         _ => "grant etcd's user the permission readwrite on the keys below --etcd-prefix",
     }

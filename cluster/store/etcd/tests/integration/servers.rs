@@ -1,13 +1,15 @@
 //! Servers on an etcd that has other users.
 
-use crate::fixture::{delete, join, put, put_until, run, run_on, server, until};
+use crate::fixture::{Etcd, delete, join, put, put_until, run, run_on, server, until};
 use bytes::Bytes;
 use etcd::{Config, Error, Identity, Mirror, ServerConfig};
+use rt::time::sleep;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use store::roster::Roster;
 use store::state::StateMachine;
-use store::{ClientError, Compare, CompareResult, CompareTarget, Format, KeyValue, Store, TxnRequest};
+use store::{ClientError, Compare, CompareResult, CompareTarget, Format, KeyValue, RangeRequest, Store, TxnRequest};
 
 #[test]
 fn reads_are_linearizable_beside_other_users() {
@@ -91,7 +93,7 @@ fn a_stale_read_does_not_stop_a_server() {
 }
 
 #[test]
-fn etcd_is_compacted_only_on_request() {
+fn etcd_is_compacted_only_with_an_interval() {
     run(async |etcd| {
         let (old, a) = (etcd.write(put("other", "")).await, join(&etcd.config, "a").await);
         a.store().compact(a.store().latest().revision()).await.unwrap();
@@ -99,6 +101,62 @@ fn etcd_is_compacted_only_on_request() {
         let _b =
             join(&Config { compaction_interval: Some(Duration::from_millis(500)), ..etcd.config.clone() }, "b").await;
         until(async || etcd.keys(old).await.is_err()).await;
+        // kube-apiserver expires its caches up to this revision.
+        until(async || recorded_compaction(&etcd).await >= old).await;
+    });
+}
+
+/// The key in which kube-apiserver records its compactions.
+const COMPACT_REV_KEY: &str = "compact_rev_key";
+
+async fn recorded_compaction(etcd: &Etcd) -> i64 {
+    let found = etcd.other.range(RangeRequest { key: COMPACT_REV_KEY.into(), ..RangeRequest::default() }).await;
+    found.unwrap().kvs.first().map_or(0, |kv| String::from_utf8_lossy(&kv.value).parse().unwrap())
+}
+
+#[test]
+fn compactions_take_turns_with_kube_apiserver() {
+    run_on(None, async |etcd| {
+        let (old, interval) = (etcd.write(put("other", "")).await, Duration::from_secs(4));
+        let _a = join(&Config { compaction_interval: Some(interval), ..etcd.config.clone() }, "a").await;
+        let mut last = 0;
+        for _ in 0..6 {
+            last = etcd.write(put(COMPACT_REV_KEY, "0")).await;
+            sleep(interval / 2).await;
+        }
+        assert!(etcd.keys(old).await.is_ok());
+        let mut recent = VecDeque::from([last]);
+        while etcd.keys(old).await.is_ok() {
+            recent.push_front(etcd.write(put("other", "")).await);
+            recent.truncate(3);
+            sleep(interval / 4).await;
+        }
+        assert!(etcd.keys(recent[recent.len() - 1]).await.is_ok());
+    });
+}
+
+#[test]
+fn a_prefix_within_that_of_another_cluster_is_refused() {
+    run(async |etcd| {
+        let _outer = join(&etcd.config, "a").await;
+        let inner = Config { prefix: format!("{}/staging/b", etcd.config.prefix), ..etcd.config.clone() };
+        let expected = Error::Nested(etcd.config.prefix.clone());
+        assert_eq!(Mirror::start(inner.clone(), server("b")).stopped().await, expected);
+        assert_eq!(restore(&inner, 7, &StateMachine::new()).await, Err(expected));
+    });
+}
+
+#[test]
+fn a_repeated_restore_does_not_erase_a_cluster_that_a_server_has_joined() {
+    run(async |etcd| {
+        for _ in 0..2 {
+            restore(&etcd.config, 7, &StateMachine::new()).await.unwrap();
+        }
+        let a = join(&etcd.config, "a").await;
+        // Writes fail while the server raises the restored format.
+        until(async || a.store().txn(put("/k", "")).await.is_ok_and(|response| response.succeeded)).await;
+        assert!(matches!(restore(&etcd.config, 7, &StateMachine::new()).await, Err(Error::ForeignKey(_))));
+        assert!(etcd.keys(0).await.unwrap().iter().any(|kv| kv.key == etcd.key("/k")));
     });
 }
 
