@@ -46,7 +46,19 @@ variable "node_groups" {
     disk_gib       = optional(number, 50)
     labels         = optional(map(string), {})
     taints         = optional(map(string), {}) # KEY = "VALUE:EFFECT"
+
+    # The names of EKS are declared only to be refused, because an unknown attribute is dropped silently.
+    capacity_type = optional(string)
+    disk_size     = optional(number)
+    min_size      = optional(number)
+    max_size      = optional(number)
   }))
+  validation {
+    condition = alltrue(flatten([for group in var.node_groups : [
+      for name in ["capacity_type", "disk_size", "min_size", "max_size"] : group[name] == null
+    ]]))
+    error_message = "Replace capacity_type, disk_size, min_size and max_size by spot, disk_gib, min_per_zone and max_per_zone."
+  }
   validation {
     condition     = alltrue([for name in keys(var.node_groups) : can(regex("^[a-z]([a-z0-9-]{0,30}[a-z0-9])?$", name))])
     error_message = "A group's name must be a DNS label of up to 32 characters that begins with a letter."

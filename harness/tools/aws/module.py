@@ -150,6 +150,7 @@ class Module:
         self.refuses("by its alias", "at most 45 tags", kms_key_arns=["alias/mine"], tags=many)
         for label, message in (("node-role.kubernetes.io/worker", "may not give itself"), ("a b", "up to 63 letters")):
             self.refuses(message, node_groups={"a": GENERAL | {"labels": {label: ""}}})
+        self.refuses("Replace capacity_type", node_groups={"a": GENERAL | {"disk_size": 100}})
         self.refuses("cannot become empty again", kms_key_arns=[])
         self.refuses("Add it to the end", kms_key_arns=[f"{key}0" for key in self.variables["kms_key_arns"]])
         (self.example / "next.tar.gz").write_text("another release")
