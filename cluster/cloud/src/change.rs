@@ -95,6 +95,33 @@ pub enum Change {
 }
 
 impl Change {
+    /// Returns true if it destroys a resource, or takes one away from its users.
+    pub fn is_destructive(&self) -> bool {
+        match self {
+            Self::TerminateInstance { .. }
+            | Self::DetachVolume { .. }
+            | Self::DeleteVolume { .. }
+            | Self::RevokeIngress { .. }
+            | Self::DeleteSecurityGroup { .. }
+            | Self::DeleteBalancer { .. }
+            | Self::DeregisterTargets { .. }
+            | Self::DeleteTargetGroup { .. }
+            | Self::DeleteListener { .. } => true,
+            Self::SetDesiredCapacity { .. }
+            | Self::CreateVolume(_)
+            | Self::AttachVolume { .. }
+            | Self::GrowVolume { .. }
+            | Self::CreateSecurityGroup { .. }
+            | Self::AuthorizeIngress { .. }
+            | Self::CreateBalancer(_)
+            | Self::SetCrossZone { .. }
+            | Self::CreateTargetGroup(_)
+            | Self::SetPreserveClientIp { .. }
+            | Self::RegisterTargets { .. }
+            | Self::CreateListener { .. } => false,
+        }
+    }
+
     /// Returns the action's name in IAM policies.
     pub fn action(&self) -> &'static str {
         match self {

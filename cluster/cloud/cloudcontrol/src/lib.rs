@@ -93,6 +93,8 @@ pub struct Host {
     pub enabled: Vec<&'static str>,
     /// The scheduler's profiles, by which the autoscaler places pods.
     pub profiles: Profiles,
+    /// Returns the cluster's generation, which each restore raises.
+    pub generation: Arc<dyn Fn() -> u64 + Send + Sync>,
     pub ready_servers: Arc<ReadyServers>,
 }
 

@@ -118,13 +118,15 @@ pub(crate) fn has_attachments(caches: &Caches, node: &Node) -> bool {
     caches.all::<VolumeAttachment>().any(|attachment| attachment.spec.node_name == node.name())
 }
 
-/// Finds a claimed PersistentVolume whose data would be lost with the node.
+/// Finds a PersistentVolume whose data would be lost with the node. One without a claim may be between two.
 pub(crate) fn local_volume<'a>(caches: &'a Caches, node: &Node) -> Option<&'a str> {
     let is_local = |it: &PersistentVolume| {
         it.spec.as_ref().is_some_and(|spec| {
             let is_directory = spec.csi.as_ref().is_some_and(|csi| csi.driver == volume::local_path::DRIVER);
             let is_on_node = is_directory || spec.local.is_some() || spec.host_path.is_some();
-            is_on_node && spec.claim_ref.is_some() && spec.node_affinity.is_some()
+            let is_retained = spec.persistent_volume_reclaim_policy.as_deref() == Some("Retain");
+            let may_have_data = is_directory || is_retained || spec.claim_ref.is_some();
+            is_on_node && may_have_data && spec.node_affinity.is_some()
         })
     };
     let mut local = caches.all::<PersistentVolume>().filter(|it| is_local(it));

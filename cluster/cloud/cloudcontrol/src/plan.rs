@@ -1,7 +1,7 @@
 //! The interface between the controllers and their shell.
 
 use api::core::v1::ObjectReference;
-use api::{Object, Resource};
+use api::{Object, ObjectExt, Resource};
 use client::plan::reference;
 use client::{Caches, Now, Write};
 use cloud::{Change, Cloud, Error};
@@ -27,6 +27,11 @@ pub(crate) trait Controller: Send + Sync {
 
     /// Adds the next steps to `plan`. They are independent, and any of them may be skipped.
     fn plan(&mut self, caches: &Caches, listing: &Self::Listing, plan: &mut Plan);
+
+    /// Checks again what a destructive change needs from neither the API's objects nor the cloud.
+    fn still_allows(&self, _change: &Change, _listing: &Self::Listing) -> impl Future<Output = bool> + Send {
+        async { true }
+    }
 
     /// Records the outcome of a change.
     fn record_outcome(&mut self, _change: &Change, _error: Option<&Error>, _now: Duration) {}
@@ -64,6 +69,17 @@ pub(crate) struct Step {
     pub failure: &'static str,
     /// Reason and message of the event if it succeeds.
     pub success: Option<(&'static str, String)>,
+    /// The objects besides `regarding` that a destructive change depends on.
+    pub evidence: Vec<Evidence>,
+}
+
+/// An object as a plan saw it. The shell reads it from the API before it destroys anything.
+pub(crate) struct Evidence {
+    pub resource: &'static Arc<Resource>,
+    pub namespace: String,
+    pub name: String,
+    /// Its resource version, or `None` if it was absent.
+    pub version: Option<String>,
 }
 
 pub(crate) enum Action {
@@ -83,12 +99,22 @@ impl Plan {
         *self = Self { earlier: std::mem::take(&mut self.conditions), ..Self::new(now) };
     }
 
+    /// Returns an empty plan for the same moment, which knows since when the conditions hold.
+    pub(crate) fn repeat(&self) -> Self {
+        Self { earlier: self.conditions.clone(), ..Self::new(self.now) }
+    }
+
     /// Records that a condition holds, and returns how long it has held in every round.
     pub(crate) fn lasted(&mut self, condition: &str, subject: &str) -> Duration {
+        self.polls = true;
+        self.lasted_idly(condition, subject)
+    }
+
+    /// Like [`Self::lasted`], for a condition that is no reason to poll.
+    pub(crate) fn lasted_idly(&mut self, condition: &str, subject: &str) -> Duration {
         let key = format!("{condition} {subject}");
         let since = self.earlier.get(&key).copied().unwrap_or(self.now.monotonic);
         self.conditions.insert(key, since);
-        self.polls = true;
         self.now.monotonic.saturating_sub(since)
     }
 
@@ -112,7 +138,7 @@ impl Plan {
 
     fn push(&mut self, regarding: ObjectReference, failure: &'static str, action: Action) -> &mut Step {
         let index = self.steps.len();
-        self.steps.push(Step { regarding, action, failure, success: None });
+        self.steps.push(Step { regarding, action, failure, success: None, evidence: Vec::new() });
         &mut self.steps[index]
     }
 }
@@ -121,6 +147,13 @@ impl Step {
     /// Sets the event for its success.
     pub(crate) fn announce(&mut self, reason: &'static str, message: impl Into<String>) {
         self.success = Some((reason, message.into()));
+    }
+
+    /// Makes the step depend on the cached state of an object, which may be its absence.
+    pub(crate) fn rests_on<T: Object>(&mut self, caches: &Caches, namespace: &str, name: &str) {
+        let version = caches.get::<T>(namespace, name).map(|object| object.resource_version().to_owned());
+        let (namespace, name) = (namespace.to_owned(), name.to_owned());
+        self.evidence.push(Evidence { resource: T::resource(), namespace, name, version });
     }
 
     /// Returns a string that identifies the step across rounds.

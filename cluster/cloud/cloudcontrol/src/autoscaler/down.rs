@@ -85,7 +85,7 @@ impl Autoscaler {
             }
         } else if nodes::drain(caches, node, plan) && is_unreached {
             sometimes!("an unneeded node is removed");
-            terminate(machine, "it is not needed", plan);
+            terminate(caches, machine, "it is not needed", plan);
         }
     }
 
@@ -100,19 +100,22 @@ impl Autoscaler {
             );
             if !is_kept && plan.lasted("broken", machine.id) >= self.timing.lost && self.terminated.is_empty() {
                 sometimes!("a machine without a ready node is removed");
-                terminate(*machine, "it has no ready node", plan);
+                terminate(caches, *machine, "it has no ready node", plan);
             }
         }
     }
 }
 
-fn terminate(Machine { id, group, node, .. }: Machine<'_>, why: &str, plan: &mut Plan) {
+fn terminate(caches: &Caches, Machine { id, group, node, .. }: Machine<'_>, why: &str, plan: &mut Plan) {
     // Two changes of a size in one round would each be based on the size before both.
     if !changes_cloud(plan) {
         // A group with a surplus of protected instances has shrunk already.
         let decrement = group.desired > group.min && members(group).count() <= group.desired as usize;
         let change = Change::TerminateInstance { instance: id.to_owned(), decrement };
         let step = plan.change(&node.map_or_else(cluster, reference), "ScaleDownFailed", change);
+        if node.is_none() {
+            step.rests_on::<Node>(caches, "", id);
+        }
         step.announce("ScaleDown", format!("Terminated {id}, because {why}"));
     }
 }

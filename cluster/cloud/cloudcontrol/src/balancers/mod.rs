@@ -5,8 +5,12 @@
 //!            └─▶ target groups ─▶ targets ──────────┘
 //! ```
 //!
-//! Names are derived from the Service, so creation is idempotent. Parts whose Service is gone are deleted, since a
-//! stale listing can hide them until after the finalizer.
+//! Names are derived from the Service, so creation is idempotent.
+//!
+//! **Invariant:** parts are deleted only while their Service has the finalizer, because one that the cluster does not
+//! know may be newer than a restored snapshot (`the_parts_of_an_unknown_service_are_emptied_and_reported`).
+//! **Invariant:** the finalizer stays until listings must show every part
+//! (`a_deleted_service_waits_until_its_newest_parts_are_listed`).
 
 mod spec;
 mod targets;
@@ -14,7 +18,7 @@ mod targets;
 mod tests;
 
 use crate::Timing;
-use crate::plan::{Controller, Demand, Plan, cluster};
+use crate::plan::{Action, Controller, Demand, Plan, cluster};
 use api::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Node, Pod, Service};
 use api::{ObjectExt, Resource};
 use client::plan::reference;
@@ -23,11 +27,13 @@ use cloud::{Balancer, BalancerState, Change, Cloud, Error, Instance, NewBalancer
 use cloud::{TargetGroup, Traffic, tags};
 use controllers::fields::{has_finalizer, set_finalizer};
 use spec::{Spec, is_wanted};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 const FINALIZER: &str = "seaworthy.dev/load-balancer";
 const FAILED: &str = "SyncLoadBalancerFailed";
+/// Condition of a Service for which no part is being created.
+const COMPLETE: &str = "complete";
 
 pub(crate) struct Balancers {
     pub cluster: String,
@@ -87,29 +93,65 @@ impl Controller for Balancers {
     fn plan(&mut self, caches: &Caches, listing: &Listing, plan: &mut Plan) {
         for service in services(caches) {
             if is_wanted(service) {
-                let spec = Spec::of(&self.cluster, service);
+                let (spec, first) = (Spec::of(&self.cluster, service), plan.steps.len());
                 match &spec {
                     Ok(spec) => ensure(listing, service, spec, plan),
                     Err(why) => plan.warn(&reference(service), FAILED, why),
                 }
                 self.set_targets(caches, listing, service, spec.as_ref().ok(), plan);
-            } else if !listing.parts.contains_key(service.uid()) {
-                let release = set_finalizer(service, FINALIZER, false);
-                plan.write(service, release).announce("DeletedLoadBalancer", "Deleted the load balancer");
+                if !plan.steps[first..].iter().any(|step| creates_part(&step.action)) {
+                    plan.lasted_idly(COMPLETE, service.uid());
+                }
+            } else {
+                self.delete(listing, service, plan);
             }
         }
-        let by_uid: BTreeMap<&str, &Service> = services(caches).map(|service| (service.uid(), service)).collect();
-        for (uid, parts) in &listing.parts {
-            let service = by_uid.get(uid.as_str()).copied();
-            if !service.is_some_and(is_wanted) {
-                mark::sometimes!("a cloud load balancer is deleted");
-                for change in parts.surplus(None) {
-                    plan.change(&service.map_or_else(cluster, reference), FAILED, change);
-                }
-            }
+        let known: BTreeSet<&str> = services(caches).map(ObjectExt::uid).collect();
+        for (uid, parts) in listing.parts.iter().filter(|(uid, _)| !known.contains(uid.as_str())) {
+            self.set_aside(caches, uid, parts, plan);
         }
         self.release_nodes(caches, listing, plan);
     }
+}
+
+impl Balancers {
+    fn delete(&self, listing: &Listing, service: &Service, plan: &mut Plan) {
+        let is_all_listed = plan.lasted(COMPLETE, service.uid()) >= self.timing.settle;
+        if let Some(parts) = listing.parts.get(service.uid()) {
+            mark::sometimes!("a cloud load balancer is deleted");
+            for change in parts.surplus(None) {
+                plan.change(&reference(service), FAILED, change);
+            }
+        } else if is_all_listed {
+            let release = set_finalizer(service, FINALIZER, false);
+            plan.write(service, release).announce("DeletedLoadBalancer", "Deleted the load balancer");
+        }
+    }
+
+    /// Keeps the parts of an unknown Service, so that a restore of a newer snapshot finds its host name. They lose
+    /// their targets, because another Service may get their node ports.
+    fn set_aside(&self, caches: &Caches, uid: &str, parts: &Parts, plan: &mut Plan) {
+        let service = parts.service().unwrap_or_default();
+        let (namespace, name) = service.split_once('/').unwrap_or_default();
+        for change in parts.target_groups.iter().filter_map(targets::deregister_all) {
+            plan.change(&cluster(), FAILED, change).rests_on::<Service>(caches, namespace, name);
+        }
+        // A stale listing shows parts that were deleted.
+        if plan.lasted("unknown", uid) >= self.timing.settle {
+            let message = format!(
+                "The Service {service} of a load balancer is not in this cluster, as after a restore. Unless you \
+                 restore a snapshot that has it, delete the load balancer, the target groups and the security group \
+                 with the tag {}={uid}",
+                tags::UID
+            );
+            plan.problem("UnknownLoadBalancer", message);
+        }
+    }
+}
+
+fn creates_part(action: &Action) -> bool {
+    use Change::{CreateBalancer, CreateSecurityGroup, CreateTargetGroup};
+    matches!(action, Action::Change(CreateBalancer(_) | CreateSecurityGroup { .. } | CreateTargetGroup(_)))
 }
 
 fn ensure(listing: &Listing, service: &Service, spec: &Spec, plan: &mut Plan) {
@@ -144,6 +186,10 @@ fn ensure(listing: &Listing, service: &Service, spec: &Spec, plan: &mut Plan) {
         BalancerState::Failed => plan.warn(&regarding, FAILED, "AWS could not set up the load balancer; replacing it"),
         BalancerState::Active if balancer.listeners.is_empty() || host_name(service) == Some(&balancer.host_name) => {}
         BalancerState::Active => {
+            if let Some(former) = host_name(service) {
+                let message = format!("The load balancer at {former} is replaced; point DNS names at the new one");
+                plan.warn(&regarding, "LoadBalancerReplaced", message);
+            }
             let ingress = LoadBalancerIngress { hostname: Some(balancer.host_name.clone()), ..Default::default() };
             let mut served = service.clone();
             served.status.get_or_insert_default().load_balancer =
@@ -155,6 +201,14 @@ fn ensure(listing: &Listing, service: &Service, spec: &Spec, plan: &mut Plan) {
 }
 
 impl Parts {
+    /// Returns the `NAMESPACE/NAME` of their Service.
+    fn service(&self) -> Option<&str> {
+        let all = self.balancers.iter().map(|it| &it.tags).chain(self.target_groups.iter().map(|it| &it.tags));
+        all.chain(self.security_groups.iter().map(|it| &it.tags))
+            .find_map(|it| it.get(tags::SERVICE))
+            .map(String::as_str)
+    }
+
     /// Returns the deletions of the parts that `spec` does not have, as far as nothing depends on them.
     fn surplus(&self, spec: Option<&Spec>) -> Vec<Change> {
         let mut changes = Vec::new();

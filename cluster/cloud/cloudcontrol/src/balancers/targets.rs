@@ -75,6 +75,12 @@ impl Balancers {
     }
 }
 
+/// Returns the next request that empties a target group.
+pub(super) fn deregister_all(group: &TargetGroup) -> Option<Change> {
+    let instances: Vec<String> = in_service(group).take(MAX_TARGETS_PER_REQUEST).map(str::to_owned).collect();
+    (!instances.is_empty()).then(|| Change::DeregisterTargets { target_group: group.id.clone(), instances })
+}
+
 /// Returns the desired instances of a target group, at most `share`.
 fn choose<'a>(
     caches: &'a Caches,

@@ -134,3 +134,37 @@ fn ten_ports_share_the_quota_of_targets_and_prefer_the_nodes_of_local_pods() {
     let leaving: Vec<_> = (0..48).map(|number| Target { instance: number.to_string(), draining: true }).collect();
     assert_eq!(steps(&mut balancers(), &caches, &listing(&service, &caches, &leaving), 0).matches("i-").count(), 20);
 }
+
+#[test]
+fn the_parts_of_an_unknown_service_are_emptied_and_reported() {
+    let (known, nodes) = (service(NLB, dns("UDP", 30_053)), Caches::new().with(node("i-1")));
+    let listing = listing(&known, &nodes, &[Target { instance: "i-1".to_owned(), draining: false }]);
+    let mut namesake = service(("type", "external"), json!({}));
+    namesake.metadata.uid = Some("later".to_owned());
+    for caches in [nodes.clone(), nodes.with(namesake)] {
+        let emptied = steps(&mut balancers(), &caches, &listing, 119);
+        assert_eq!(emptied, "DeregisterTargets { target_group: 53, instances: [i-1] }");
+        let reported = steps(&mut balancers(), &caches, &listing, 120).replace(&emptied, "");
+        assert!(reported.contains("The Service shop/web") && reported.ends_with("seaworthy.dev/uid=u"), "{reported}");
+    }
+}
+
+#[test]
+fn a_deleted_service_waits_until_its_newest_parts_are_listed() {
+    let mut wanted = service(NLB, dns("UDP", 30_053));
+    wanted.metadata.finalizers = Some(vec![FINALIZER.to_owned()]);
+    let mut deleted = wanted.clone();
+    deleted.metadata.deletion_timestamp = Some(api::object::seconds(api::Timestamp::UNIX_EPOCH));
+    let parts = listing(&wanted, &Caches::new(), &[]);
+    let at = |seconds| client::Now { wall: api::Timestamp::MAX, monotonic: std::time::Duration::from_secs(seconds) };
+    let mut plan = Plan::new(at(0));
+    let mut round = |seconds, service: &Service, listing: &Listing| {
+        plan.restart(at(seconds));
+        balancers().plan(&Caches::new().with(service.clone()), listing, &mut plan);
+        plan.steps.first().map(|step| step.key()).unwrap_or_default()
+    };
+    assert!(round(0, &wanted, &Listing::default()).starts_with("CreateSecurityGroup"));
+    assert_eq!(round(200, &deleted, &Listing::default()), "");
+    assert!(round(210, &deleted, &parts).starts_with("DeleteTargetGroup"));
+    assert_eq!([319, 320].map(|it| round(it, &deleted, &Listing::default())), ["", "patch services shop/web"]);
+}

@@ -94,6 +94,12 @@ impl Controller for Machines {
         Ok(listing)
     }
 
+    async fn still_allows(&self, change: &Change, listing: &Listing) -> bool {
+        let is_server = |id| listing.servers.iter().flat_map(members).any(|member| member.id == id);
+        !matches!(change, Change::TerminateInstance { instance, .. } if is_server(instance.as_str()))
+            || (self.ready_servers)().await == listing.ready_servers
+    }
+
     fn plan(&mut self, caches: &Caches, listing: &Listing, plan: &mut Plan) {
         plan.polls = true;
         let nodes = nodes::by_instance(caches);
@@ -103,7 +109,13 @@ impl Controller for Machines {
                 Some(None) => !is_node_ready(node) && plan.lasted("unknown", id) >= self.timing.lost,
                 None => false,
             };
-            if is_gone || nodes::is_terminated(node) {
+            // The taint is no proof: the cloud may know an instance again.
+            let exists = !is_gone && matches!(listing.states.get(*id), Some(Some(_)));
+            if exists && nodes::is_terminated(node) {
+                if plan.lasted("exists", id) >= self.timing.settle {
+                    plan.write(*node, nodes::set_taint(node, OUT_OF_SERVICE, None, NO_EXECUTE));
+                }
+            } else if is_gone || nodes::is_terminated(node) {
                 self.remove(caches, node, plan);
             } else if drain_reason(node) == Some(SPOT) {
                 leave_group(listing, id, node, plan);

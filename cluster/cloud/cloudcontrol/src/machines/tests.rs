@@ -50,6 +50,36 @@ fn a_terminated_node_is_deleted_after_its_pods_and_volumes() {
 }
 
 #[test]
+fn a_node_whose_instance_runs_is_not_deleted_for_its_taint() {
+    let caches = Caches::new().with(Node { status: None, ..tainted("i-1", OUT_OF_SERVICE, TERMINATED) });
+    let listing = running(Vec::new(), vec![group("n", &[("i-1", 2)])]);
+    assert_eq!([119, 120].map(|seconds| check(&caches, &listing, seconds)), ["", "patch nodes i-1"]);
+}
+
+#[test]
+fn a_server_is_terminated_only_if_the_others_are_still_ready() {
+    let listing = running(vec![group("a", &[("i-a", 1)])], Vec::new());
+    let allows = |id: &str, ready| {
+        let ready_servers: Arc<ReadyServers> = Arc::new(move || Box::pin(async move { ready }));
+        let machines = Machines { timing: Timing::default(), surges: true, balances: true, ready_servers };
+        let change = Change::TerminateInstance { instance: id.to_owned(), decrement: false };
+        simulator::block_on(machines.still_allows(&change, &listing))
+    };
+    assert_eq!([allows("i-a", Some(1)), allows("i-a", None), allows("i-1", None)], [true, false, true]);
+}
+
+#[test]
+fn a_local_volume_between_two_claims_keeps_its_node() {
+    let keeps = |policy: &str| {
+        let mut volume = local_volume("i-1");
+        let spec = volume.spec.as_mut().unwrap();
+        (spec.claim_ref, spec.persistent_volume_reclaim_policy) = (None, Some(policy.to_owned()));
+        nodes::local_volume(&Caches::new().with(volume), &node("i-1")).is_some()
+    };
+    assert_eq!([keeps("Retain"), keeps("Delete")], [true, false]);
+}
+
+#[test]
 fn a_spot_notice_taints_the_node_and_evicts_its_pods() {
     let (mut noticed, caches) = (node("i-1"), Caches::new().with(pod("web", "1", json!({"nodeName": "i-1"}))));
     controllers::fields::annotate(&mut noticed.metadata, SPOT_NOTICE, "noon");

@@ -4,6 +4,7 @@
 //! it had one. A volume that no object names may have been retained, or be newer than a restored snapshot.
 
 mod attach;
+mod ownership;
 mod provision;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,8 @@ const RESIZE_PENDING: &str = "FileSystemResizePending";
 
 pub(crate) struct Volumes {
     timing: Timing,
+    /// The cluster's generation.
+    generation: u64,
     /// Outcomes that listings do not show, by token or volume ID, with their times.
     outcomes: BTreeMap<String, (Outcome, Duration)>,
     /// Shifts the choice of device names, so that one that failed is not tried again.
@@ -113,6 +116,7 @@ impl Controller for Volumes {
             if is_released(caches, volume) {
                 self.delete(caches, listing, id, volume, plan);
             } else if let Some(claim) = claim_of(caches, volume) {
+                self.mark_claimed(volume, claim, plan);
                 grow(caches, listing, id, volume, claim, plan);
             } else if volume.is_terminating() && !deletes(volume) && !attach::is_named(caches, volume) {
                 release(volume, plan);
@@ -133,8 +137,8 @@ impl Controller for Volumes {
 }
 
 impl Volumes {
-    pub(crate) fn new(timing: Timing) -> Self {
-        Self { timing, outcomes: BTreeMap::new(), device_shift: 0 }
+    pub(crate) fn new(timing: Timing, generation: u64) -> Self {
+        Self { timing, generation, outcomes: BTreeMap::new(), device_shift: 0 }
     }
 
     fn had(&self, key: &str, outcome: Outcome) -> bool {
@@ -160,9 +164,16 @@ impl Volumes {
             plan.warn(&reference(volume), FAILED, message);
         } else if is_missing {
             plan.warn(&reference(volume), FAILED, not_listed(id));
+        } else if let Some(why) = listed.and_then(|listed| self.objection(volume, listed)) {
+            plan.warn(&reference(volume), FAILED, why);
         } else if listed.is_some() {
             mark::sometimes!("a released cloud volume is deleted");
-            plan.change(&reference(volume), FAILED, Change::DeleteVolume { volume: id.to_owned() });
+            let step = plan.change(&reference(volume), FAILED, Change::DeleteVolume { volume: id.to_owned() });
+            if let Some(ObjectReference { namespace: Some(namespace), name: Some(name), .. }) =
+                volume::claim_ref(volume)
+            {
+                step.rests_on::<Claim>(caches, namespace, name);
+            }
         }
     }
 }
@@ -236,7 +247,11 @@ fn release<T: api::Object>(object: &T, plan: &mut Plan) {
 }
 
 fn not_listed(id: &str) -> String {
-    format!("The volume {id} does not exist, belongs to a server, or lacks this cluster's tag {}", tags::CLUSTER)
+    format!(
+        "The volume {id} does not exist, belongs to a server, or lacks this cluster's tag {}. It is never created \
+         again: correct its tags, restore it from a snapshot, or delete its claim",
+        tags::CLUSTER
+    )
 }
 
 /// Returns the driver's PersistentVolumes with their volume IDs.

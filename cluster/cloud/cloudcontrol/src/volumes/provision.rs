@@ -51,6 +51,10 @@ impl Volumes {
         if !is_done && volume::named_volume(claim) == Some(&volume_name(claim)) {
             return release(claim, plan);
         }
+        // So may a claim whose provisioning did not begin here: it can have been bound after a snapshot was taken.
+        if is_over && (!has_finalizer(claim, FINALIZER) || self.is_copy(claim)) {
+            return release(claim, plan);
+        }
         for spare in made.iter().filter(|it| is_over || it.state == VolumeState::Error) {
             sometimes!("a cloud volume is deleted before its first use");
             plan.change(&reference(claim), FAILED, Change::DeleteVolume { volume: spare.id.clone() });
@@ -68,43 +72,61 @@ impl Volumes {
         let class = volume::storage_class(claim).and_then(|name| caches.get::<StorageClass>("", name));
         let Some(class) = class.filter(|class| class.provisioner == DRIVER) else { return Ok(()) };
         let settings = settings(claim, class)?;
+        check_reserved(caches, claim)?;
+        let usable = made.iter().filter(|it| matches!(it.state, VolumeState::Available | VolumeState::InUse));
+        // A copy of a volume can have its tags.
+        if let Some(ready) = usable.min_by_key(|it| it.created) {
+            let write = Write::create(&persistent_volume(claim, class, ready));
+            plan.write(claim, write)
+                .announce("ProvisioningSucceeded", format!("Created {} in {}", ready.id, ready.zone));
+            return Ok(());
+        }
         let Some((zone, number)) = attempt(claim) else {
             if let Some(zone) = choose_zone(caches, claim, class)? {
-                plan.write(claim, begin(claim, zone, 0));
+                plan.write(claim, self.begin(claim, zone, 0));
             }
             return Ok(());
         };
         let token = format!("{}-{number}", claim.uid());
-        if let Some(ready) = made.iter().find(|it| matches!(it.state, VolumeState::Available | VolumeState::InUse)) {
-            let write = Write::create(&persistent_volume(claim, class, ready));
-            plan.write(claim, write).announce("ProvisioningSucceeded", format!("Created {} in {zone}", ready.id));
-        } else if !made.is_empty() {
+        if !made.is_empty() {
             plan.polls = true;
         } else if !self.had(&token, Outcome::TokenUsed) {
             let new = NewVolume { token, zone: zone.to_owned(), ..settings };
             plan.change(&reference(claim), FAILED, Change::CreateVolume(new));
         } else if plan.lasted("spoiled", &token) >= self.timing.settle {
             sometimes!("a failed cloud volume is created again");
-            plan.write(claim, begin(claim, zone, number.wrapping_add(1)));
+            plan.write(claim, self.begin(claim, zone, number.wrapping_add(1)));
             return Err("EBS discarded the new volume; check that the servers' role may use its KMS key".to_owned());
         }
         Ok(())
     }
+
+    fn begin(&self, claim: &Claim, zone: &str, number: u32) -> Write {
+        let mut begun = claim.clone();
+        annotate(&mut begun.metadata, ATTEMPT, format!("{zone}/{number}"));
+        self.mark(claim, &mut begun.metadata);
+        if !has_finalizer(claim, FINALIZER) {
+            begun.metadata.finalizers.get_or_insert_default().push(FINALIZER.to_owned());
+        }
+        Write::update(&begun)
+    }
+}
+
+/// Refuses an empty volume to a claim for which one with data is waiting, as after `cluster.sh restore-volume`.
+fn check_reserved(caches: &Caches, claim: &Claim) -> Result<(), String> {
+    let mut reserved = own(caches).map(|(_, it)| it).filter(|it| volume::is_reserved_for(it, claim));
+    reserved.find_map(|it| Some((it.name(), volume::mismatch(it, claim)?))).map_or(Ok(()), |(name, why)| {
+        Err(format!(
+            "The PersistentVolume {name} is reserved for this claim, but does not fit: {why}. Create the claim again \
+             to match it, or remove its claimRef to get an empty volume"
+        ))
+    })
 }
 
 fn attempt(claim: &Claim) -> Option<(&str, u32)> {
     let (zone, number) =
         claim.annotations().get(ATTEMPT).filter(|_| has_finalizer(claim, FINALIZER))?.split_once('/')?;
     Some((zone, number.parse().ok()?))
-}
-
-fn begin(claim: &Claim, zone: &str, number: u32) -> Write {
-    let mut begun = claim.clone();
-    annotate(&mut begun.metadata, ATTEMPT, format!("{zone}/{number}"));
-    if !has_finalizer(claim, FINALIZER) {
-        begun.metadata.finalizers.get_or_insert_default().push(FINALIZER.to_owned());
-    }
-    Write::update(&begun)
 }
 
 /// Returns `None` while the scheduler has yet to select a node.

@@ -5,7 +5,7 @@ use rt::time::Timestamp;
 use serde_json::{Value, from_value, json};
 
 fn check(caches: &Caches, listing: &Listing, seconds: u64) -> String {
-    steps(&mut Volumes::new(Timing::default()), caches, listing, seconds)
+    steps(&mut Volumes::new(Timing::default(), 7), caches, listing, seconds)
 }
 
 fn class(name: &str, parameters: &Value) -> StorageClass {
@@ -28,9 +28,11 @@ fn claim(mode: &str) -> Claim {
 }
 
 fn released(name: &str, policy: &str) -> PersistentVolume {
-    let metadata = json!({"name": name, "annotations": {volume::PROVISIONED_BY: DRIVER}, "finalizers": [FINALIZER]});
+    let annotations = json!({volume::PROVISIONED_BY: DRIVER});
+    let metadata = json!({"name": name, "uid": "v", "annotations": annotations, "finalizers": [FINALIZER]});
+    let claim = json!({"namespace": "shop", "name": "db", "uid": "u"});
     let csi = json!({"driver": DRIVER, "volumeHandle": "vol-1"});
-    let spec = json!({"csi": csi, "claimRef": {"uid": "u"}, "persistentVolumeReclaimPolicy": policy});
+    let spec = json!({"csi": csi, "claimRef": claim, "persistentVolumeReclaimPolicy": policy});
     from_value(json!({"metadata": metadata, "spec": spec, "status": {"phase": "Released"}})).unwrap()
 }
 
@@ -89,6 +91,60 @@ fn a_volume_is_deleted_only_if_all_of_its_objects_say_so() {
     assert_eq!(check(&caches, &listing(None), 0), "DeleteVolume { volume: vol-1 }");
     assert_eq!(check(&caches, &Listing::default(), 9000), not_listed("vol-1"));
     assert!(check(&caches.with(retain), &listing(None), 0).starts_with("The PersistentVolume two also uses vol-1"));
+}
+
+const DELETE: &str = "DeleteVolume { volume: vol-1 }";
+const MARK: &str = "ebs.seaworthy.dev/original";
+
+#[test]
+fn a_volume_of_another_claim_stays() {
+    let deletes = |name, tags: &[(&str, &str)]| {
+        let mut listing = listing(None);
+        listing.volumes.get_mut("vol-1").unwrap().tags = tags.iter().map(|it| (it.0.into(), it.1.into())).collect();
+        let planned = check(&cluster().with(released(name, "Delete")), &listing, 0);
+        assert!(planned == DELETE || planned.ends_with("set its tag seaworthy.dev/claim to shop/db"), "{planned}");
+        planned == DELETE
+    };
+    let of_namesake = [(tags::UID, "earlier"), (tags::CLAIM, "shop/db")];
+    assert!(!deletes("one", &of_namesake) && !deletes("one", &[(tags::CLAIM, "shop/logs")]) && !deletes("one", &[]));
+    assert!(deletes("pvc-earlier", &of_namesake) && deletes("one", &[(tags::CLAIM, "shop/db")]));
+}
+
+#[test]
+fn a_restored_or_copied_object_deletes_no_volume() {
+    let marked = |mark| {
+        let mut persistent = released("one", "Delete");
+        annotate(&mut persistent.metadata, MARK, mark);
+        cluster().with(persistent)
+    };
+    assert_eq!(check(&marked("7/v"), &listing(None), 0), DELETE);
+    let bound: Claim = from_value(json!({"metadata": {"namespace": "shop", "name": "db", "uid": "u"}})).unwrap();
+    assert_eq!(check(&marked("7/v").with(bound.clone()), &listing(None), 0), "");
+    for mark in ["6/v", "7/saved"] {
+        assert!(check(&marked(mark), &listing(None), 9000).ends_with(&format!("annotate pv one {MARK}-`")));
+        assert_eq!(check(&marked(mark).with(bound.clone()), &listing(None), 0), "patch persistentvolumes one");
+    }
+    for (mark, expected) in [("7/u", DELETE), ("6/u", "patch persistentvolumeclaims shop/db")] {
+        let mut deleted = claim("ReadWriteOnce");
+        deleted.metadata.deletion_timestamp = Some(seconds(api::Timestamp::UNIX_EPOCH));
+        annotate(&mut deleted.metadata, MARK, mark);
+        assert_eq!(check(&cluster().with(deleted), &listing(None), 0), expected);
+    }
+}
+
+#[test]
+fn a_claim_from_before_its_provisioning_gets_its_volume_back() {
+    let mut restored = claim("ReadWriteOnce");
+    restored.metadata.finalizers = None;
+    assert_eq!(check(&cluster().with(restored), &listing(None), 0), "create persistentvolumes pvc-u");
+}
+
+#[test]
+fn a_claim_that_misses_its_reserved_volume_gets_no_empty_one() {
+    let (mut reserved, claim) = (released("restored", "Delete"), claim("ReadWriteOnce"));
+    reserved.spec.as_mut().unwrap().claim_ref.as_mut().unwrap().uid = None;
+    let planned = check(&cluster().with(reserved).with(claim), &Listing::default(), 0);
+    assert!(planned.starts_with("The PersistentVolume restored is reserved for this claim, but does not"), "{planned}");
 }
 
 #[test]

@@ -22,9 +22,11 @@ pub(crate) fn start(
     let enabled: Vec<_> = NAMES.into_iter().filter(|name| !config.disabled.contains(name)).collect();
     let cloud = config.cloud.clone().filter(|_| !enabled.is_empty())?;
     let (lease, client, own) = (config.lease(LEASE), config.client(CONTROLLERS, servers), Arc::new(config.clone()));
+    let roster = store.clone();
     let host = Host {
         enabled,
         profiles: config.scheduler.clone(),
+        generation: Arc::new(move || roster.roster().generation),
         ready_servers: Arc::new(move || Box::pin(ready_servers(Arc::clone(&own), store.clone()))),
     };
     let run = move || cloudcontrol::run(cloud.clone(), host.clone(), lease.clone(), client.clone(), handle.clone());

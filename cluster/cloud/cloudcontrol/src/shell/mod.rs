@@ -1,7 +1,11 @@
 //! Runs the controllers in rounds: lists the cloud, plans, and performs the steps that are due.
 //!
 //! Before a round changes the cloud, it confirms the Lease, waits until its caches are newer than the listing, and
-//! plans again. So an object that the caches lack is really gone.
+//! plans again. A round takes seconds, so each of its changes is [confirmed](confirm) once more.
+
+mod confirm;
+#[cfg(test)]
+mod tests;
 
 use crate::autoscaler::Autoscaler;
 use crate::balancers::Balancers;
@@ -50,7 +54,7 @@ async fn lead(config: &Config, host: &Host, server: &str, term: Term) {
     // They share the elector's task, so none of them outlives the term.
     tokio::join!(
         shell.drive(Machines { timing, surges, balances, ready_servers: Arc::clone(&host.ready_servers) }),
-        shell.drive(Volumes::new(timing)),
+        shell.drive(Volumes::new(timing, (host.generation)())),
         shell.drive(Balancers { cluster: config.cloud.cluster().to_owned(), timing, max_targets: config.max_targets }),
         shell.drive(Autoscaler::new(timing, host.profiles.clone(), surges, balances)),
     );
@@ -153,9 +157,18 @@ impl Shell<'_> {
                 break;
             }
             let subject = step.regarding.name.as_deref().unwrap_or_default();
-            mark::effect(C::NAME, subject, index, true);
-            let failure = self.perform(controller, &step.action, now.monotonic).await;
-            mark::effect(C::NAME, subject, index, false);
+            let failure = match self.confirm(controller, &listing, plan, step).await {
+                Ok(true) => {
+                    mark::effect(C::NAME, subject, index, true);
+                    let failure = self.perform(controller, &step.action, now.monotonic).await;
+                    mark::effect(C::NAME, subject, index, false);
+                    failure
+                }
+                Ok(false) => continue,
+                Err(error) => {
+                    Some(Failure { message: format!("cannot confirm a change: {error}"), is_transient: true })
+                }
+            };
             progressed |= failure.is_none();
             if let (None, Some((reason, message))) = (&failure, &step.success) {
                 self.record(C::NAME, &step.regarding, false, reason, message.clone());
@@ -172,13 +185,14 @@ impl Shell<'_> {
     async fn catch_up<C: Controller>(&self) -> Option<()> {
         let fence = &self.fence;
         let leases = self.client.list::<Lease>(&fence.namespace, &ListOptions::default()).await.ok()?;
-        let lease = leases.items.iter().find(|lease| lease.name() == fence.name)?;
-        if lease.spec.as_ref()?.lease_transitions.unwrap_or(0) != fence.transitions {
-            return None;
-        }
+        leases.items.iter().find(|lease| lease.name() == fence.name && self.holds(lease))?;
         let needs: Vec<_> = C::kinds().into_iter().map(|kind| (Arc::clone(kind), leases.resource_version)).collect();
         self.following.catch_up(&needs).await;
         Some(())
+    }
+
+    fn holds(&self, lease: &Lease) -> bool {
+        lease.spec.as_ref().is_some_and(|spec| spec.lease_transitions.unwrap_or(0) == self.fence.transitions)
     }
 
     async fn perform<C: Controller>(&self, controller: &mut C, action: &Action, now: Duration) -> Option<Failure> {
