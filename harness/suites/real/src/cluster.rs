@@ -96,7 +96,8 @@ impl Cluster {
 
 /// Returns a member's command line arguments.
 fn arguments(directory: &Path, member: u32, peers: &[u16], clients: &[u16]) -> Vec<OsString> {
-    let mut arguments: Vec<OsString> = ["store", "--name"].map(OsString::from).to_vec();
+    // Only the trial's clients compact, so that its record has every compaction.
+    let mut arguments: Vec<OsString> = ["store", "--compact-after=0", "--name"].map(OsString::from).to_vec();
     arguments.push(name("s", member).into());
     arguments.push("--data-dir".into());
     arguments.push(directory.join(name("s", member)).into());
@@ -114,7 +115,7 @@ mod tests {
     #[test]
     fn the_arguments_name_the_member_and_its_peers() {
         let arguments = arguments(Path::new("/run"), 1, &[1, 2], &[3, 4]);
-        let expected = "store --name s2 --data-dir /run/s2 --member s1=127.0.0.1:1,127.0.0.1:3 \
+        let expected = "store --compact-after=0 --name s2 --data-dir /run/s2 --member s1=127.0.0.1:1,127.0.0.1:3 \
                         --member s2=127.0.0.1:2,127.0.0.1:4";
         assert_eq!(arguments, expected.split(' ').collect::<Vec<_>>());
     }

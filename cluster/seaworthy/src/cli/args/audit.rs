@@ -7,6 +7,9 @@ use std::time::Duration;
 
 /// Maximum file size in MiB if `--audit-log-maxsize` is absent or 0. Same as upstream.
 const DEFAULT_MEBIBYTES: u32 = 100;
+/// Number and maximum age of rotated files if their flags are absent. Same as upstream.
+const DEFAULT_BACKUPS: u32 = 100;
+const DEFAULT_DAYS: u32 = 366;
 
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Audit log")]
@@ -20,10 +23,10 @@ pub struct AuditArgs {
     /// Size in MiB at which the file is rotated. [default: 100]
     #[arg(long, value_name = "MIB")]
     audit_log_maxsize: Option<String>,
-    /// Number of rotated files to keep. [default: 0, which keeps all]
+    /// Number of rotated files to keep, or 0 for all. [default: 100]
     #[arg(long, value_name = "N")]
     audit_log_maxbackup: Option<String>,
-    /// Number of days to keep rotated files. [default: 0, which keeps all]
+    /// Number of days to keep rotated files, or 0 for no limit. [default: 366]
     #[arg(long, value_name = "DAYS")]
     audit_log_maxage: Option<String>,
     /// Compress rotated files with gzip.
@@ -64,9 +67,9 @@ impl AuditArgs {
         };
         let rotated = AuditFile {
             path: path.read(absolute)?,
-            max_bytes: u64::from(limit(size, "maxsize")?.unwrap_or(DEFAULT_MEBIBYTES)) << 20,
-            max_backups: limit(backups, "maxbackup")?.map(|count| count as usize),
-            max_age: limit(days, "maxage")?.map(|days| Duration::from_secs(86_400) * days),
+            max_bytes: u64::from(limit(size, "maxsize", 0)?.unwrap_or(DEFAULT_MEBIBYTES)) << 20,
+            max_backups: limit(backups, "maxbackup", DEFAULT_BACKUPS)?.map(|count| count as usize),
+            max_age: limit(days, "maxage", DEFAULT_DAYS)?.map(|days| Duration::from_secs(86_400) * days),
             compress: choice(compress, "compress", &[("true", true), ("false", false)])?,
         };
         let modes = [
@@ -87,11 +90,11 @@ fn absolute(path: &str) -> Result<String, String> {
     rt::process::absolute(path).map_err(|why| format!("--audit-log-path: {why}"))
 }
 
-/// Parses a number for which 0 means the default.
-fn limit(setting: Option<Setting<'_>>, name: &str) -> Result<Option<u32>, String> {
+/// Parses a number, and returns `None` for 0.
+fn limit(setting: Option<Setting<'_>>, name: &str, default: u32) -> Result<Option<u32>, String> {
     let parse =
         |text: &str| text.parse().map_err(|_| format!("--audit-log-{name} takes a whole number from 0, not {text:?}"));
-    Ok(setting.map(|setting| setting.read(parse)).transpose()?.filter(|number| *number > 0))
+    Ok(Some(setting.map_or(Ok(default), |setting| setting.read(parse))?).filter(|number| *number > 0))
 }
 
 fn choice<T: Copy + Default>(setting: Option<Setting<'_>>, name: &str, choices: &[(&str, T)]) -> Result<T, String> {
@@ -117,7 +120,13 @@ mod tests {
     }
 
     #[test]
-    fn zero_means_the_default_of_kube_apiserver() {
+    fn rotated_files_are_limited_as_in_kube_apiserver() {
+        let file = config(REQUIRED_SETTINGS).unwrap().unwrap().file.unwrap();
+        assert_eq!((file.max_backups, file.max_age), (Some(100), Some(Duration::from_hours(366 * 24))));
+    }
+
+    #[test]
+    fn zero_keeps_all_files_and_the_default_size() {
         assert!(config("").unwrap().is_none());
         let text = "audit-log-maxsize = 0\naudit-log-maxbackup = 0\naudit-log-maxage = 2\naudit-log-compress = true";
         let file = config(&format!("{REQUIRED_SETTINGS}{text}")).unwrap().unwrap().file.unwrap();

@@ -557,7 +557,7 @@ pub struct StoreArgs {
     #[arg(long, value_name = "BYTES")]
     pub quota_bytes: Option<u64>,
     /// Compact history that is older than this; 0 keeps it until `kv compact` is run.
-    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     pub compact_after: u64,
     /// Newest format of the log and snapshots. Keep the previous version's format during a rolling upgrade to be able
     /// to roll back.
