@@ -1,6 +1,7 @@
 //! Facts about Deployments, ReplicaSets, owners and Services, computed without the product's code.
 
 use super::facts::{self, SECOND_NS, Timeline, condition, is_active, is_ready, pod_node};
+use super::objects::REGISTRY;
 use super::{Commit, Object, Pod, ReplicaSet, World};
 use crate::findings::Findings;
 use api::apps::v1::DeploymentSpec;
@@ -9,7 +10,7 @@ use api::meta::v1::OwnerReference;
 use api::resource::{self, Resource};
 use api::{IntOrString, ObjectMeta};
 use faults::Ns;
-use record::{Answer, BOAT_KEYS, CONVERGE_NS, FORCE_DELETE, UserWrite};
+use record::{Answer, CONVERGE_NS, CUSTOM_GROUP, FORCE_DELETE, UserWrite};
 use std::collections::BTreeMap;
 
 /// Registry prefix of Services.
@@ -87,10 +88,10 @@ pub(crate) fn key_of(resource: &Resource, namespace: &str, name: &str) -> String
 /// Returns the registry key of an owner of the object at `key`. `None` if the owner's kind is not served, or if the
 /// owner is namespaced and the object is not, so that it cannot own the object.
 pub(crate) fn owner_key(key: &str, owner: &OwnerReference) -> Option<String> {
-    if owner.kind == BOAT {
-        return Some(format!("{BOAT_KEYS}{}/{}", namespace_of(key)?, owner.name));
-    }
     let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
+    if group == CUSTOM_GROUP {
+        return Some(format!("{REGISTRY}{group}/{}s/{}/{}", owner.kind.to_lowercase(), namespace_of(key)?, owner.name));
+    }
     let resource = resource::find(group, &owner.kind)?;
     let namespace = namespace_of(key);
     if resource.namespaced && namespace.is_none() {
@@ -364,7 +365,7 @@ pub(crate) fn living_owner(timeline: &Timeline<'_>, key: &str, metadata: &Object
     })
 }
 
-/// The custom kind whose objects own others in trials.
+/// The custom kind whose objects own others in trials, and are deleted.
 pub(crate) const BOAT: &str = "Boat";
 
 /// Finalizer of pods that their Job has not counted yet.

@@ -39,6 +39,7 @@ pub(crate) fn start(tasks: &mut Tasks) {
     if !tasks.setting.has(record::UserWorkload::Webhooks) {
         tasks.user(|setting, _| webhook_server::serve(setting));
     }
+    tasks.actor(super::upgraded_operator::upgrade);
 }
 
 /// Creates, changes and deletes the Boat definition and the Boats' namespace until the faults end. Then either deletes
@@ -165,7 +166,7 @@ fn boats(random: &mut Random) -> Value {
     definition
 }
 
-fn definition(plural: &str, kind: &str, versions: &[Value]) -> Value {
+pub(super) fn definition(plural: &str, kind: &str, versions: &[Value]) -> Value {
     json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": format!("{plural}.{CUSTOM_GROUP}")},
@@ -180,6 +181,6 @@ fn boats_of(version: &str) -> Collection {
     Collection(format!("/apis/{CUSTOM_GROUP}/{version}/namespaces/{BOAT_NAMESPACE}/boats"))
 }
 
-fn definitions() -> Collection {
+pub(super) fn definitions() -> Collection {
     Collection("/apis/apiextensions.k8s.io/v1/customresourcedefinitions".to_owned())
 }

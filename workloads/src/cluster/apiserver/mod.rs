@@ -10,6 +10,7 @@ pub(crate) mod deposed_leaders;
 pub(crate) mod paged_lists;
 pub(crate) mod quotas;
 pub(crate) mod tokens;
+mod upgraded_operator;
 pub(crate) mod watchers;
 pub(crate) mod webhook_server;
 pub(crate) mod webhooks;
