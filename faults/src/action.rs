@@ -64,6 +64,12 @@ pub enum FaultAction {
     Containers { target: Target, fault: ContainerFault },
     /// The host loses power and its disk permanently. Power returns when the fault ends, with an empty disk.
     Lost { target: Target },
+    /// The node loses power, which returns when the fault ends. It then boots without the disk of its local volumes.
+    LoseVolumes {
+        target: Target,
+        /// True if an empty disk has replaced that one. Otherwise it is back at the node's next boot.
+        for_good: bool,
+    },
     /// Every connection between the target and the store members is reset once, immediately.
     Reset { target: Target },
     /// The disk misbehaves.
@@ -172,6 +178,7 @@ macro_rules! targeting {
             | FaultAction::ClockFreeze { target: $target }
             | FaultAction::Containers { target: $target, .. }
             | FaultAction::Lost { target: $target }
+            | FaultAction::LoseVolumes { target: $target, .. }
             | FaultAction::Reset { target: $target }
             | FaultAction::Disk { target: $target, .. }
             | FaultAction::Lag { target: $target }
@@ -210,7 +217,10 @@ impl FaultAction {
     /// Returns whether only nodes can be the target of this action.
     pub fn needs_node(&self) -> bool {
         use FaultAction::*;
-        matches!(self, Containers { .. } | Lost { .. } | Reconnect { .. } | Shutdown { .. } | Flush { .. })
+        matches!(
+            self,
+            Containers { .. } | Lost { .. } | LoseVolumes { .. } | Reconnect { .. } | Shutdown { .. } | Flush { .. }
+        )
     }
 
     /// Returns the target for a change, or `None` if this action has none.

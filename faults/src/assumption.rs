@@ -70,6 +70,8 @@ assumptions! {
     Sectors "sectors",
     /// The node keeps the data on its disk.
     NodeData "node data",
+    /// The node has the disk with a pod's local volumes. A pod whose volume is missing must not start.
+    VolumeDisk "volume disk",
     /// Each server keeps its data, its address and its place in the cluster.
     Membership "membership",
     /// The cluster is not restored to an earlier state.

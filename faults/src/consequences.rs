@@ -90,7 +90,7 @@ pub fn harm(what: &FaultAction, hosts: &[Host], topology: Topology) -> Harm {
         Hold { .. } => severs(links_from(hosts, topology).collect()),
         Lag { .. } => severs(lagging_links(hosts, topology).collect()),
         Clog { to, .. } => severs(clogged_links(hosts, *to, topology).collect()),
-        PowerLoss { .. } | Lost { .. } | Shutdown { .. } => impairs(Work::Serving),
+        PowerLoss { .. } | Lost { .. } | LoseVolumes { .. } | Shutdown { .. } => impairs(Work::Serving),
         Containers { fault: ContainerFault::Hang | ContainerFault::Slow(_), .. }
         | Containers { fault: ContainerFault::Unready | ContainerFault::Flap, .. } => impairs(Work::Serving),
         ClockDrift { permille, .. } if permille.abs_diff(1000) <= TOLERATED_DRIFT_PERMILLE => Harm::default(),

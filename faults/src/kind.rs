@@ -260,7 +260,7 @@ kinds! {
     NodeDisk = 24: "node-disk", Disk, Nodes, OnlyA, Never, false, [Disks],
         Draw::node_disk, FaultAction::Disk { .. },
     /// Turns off a node and erases its disk, as when a cloud terminates an instance.
-    NodeLost = 25: "node-lost", Host, Nodes, OnlyA, Never, false, [Power NodeData],
+    NodeLost = 25: "node-lost", Host, Nodes, OnlyA, Never, false, [Power NodeData VolumeDisk],
         Draw::node_lost, FaultAction::Lost { .. },
     /// Turns off all nodes of a zone, as a power cut in a data centre does.
     ZoneLost = 26: "zone-lost", Host, Nodes, OnlyA, Never, false, [Power],
@@ -501,6 +501,9 @@ kinds! {
     Poison = 86: "poison", Api, Nodes, OnlyA, Never, false, [Neighbours]
         harmless "only the poisoned objects fail",
         |_| {}, FaultAction::Neighbour(poisonous!()),
+    /// Turns off a node and boots it without the disk of its local volumes, as a failed mount or a new disk does.
+    NodeVolumes = 87: "node-volumes", Host, Nodes, OnlyA, Never, false, [Power VolumeDisk],
+        Draw::node_volumes, FaultAction::LoseVolumes { .. },
 }
 
 impl Kind {

@@ -216,7 +216,7 @@ pub const REASONS: &[(&str, &[Kind])] = {
     use Kind::*;
     &[
         ("happens once, and cannot last", &[ClockJump, ContainerCrash, Reset, ResponseDrop, WatchCut, RulesFlush]),
-        ("if it never ends, it is `node-power-loss`", &[NodeShutdown]),
+        ("if it never ends, it is `node-power-loss`", &[NodeShutdown, NodeVolumes]),
         ("if it never ends, it is `kill`", &[RollingUpgrade, ConfigChange, Restart, CrashPoint, SchedulerCrashPoint]),
         ("if it never ends, it is `node-kill`", &[NodeRestart, NodeCrashPoint, ProxyCrashPoint]),
         ("if it never ends, it is a part of `link-hold`", &[LinkUnclog]),

@@ -75,6 +75,18 @@ impl Draw {
         }
     }
 
+    /// Boots a node without the disk of its volumes. A disk that was only not mounted is usually back after a reboot.
+    pub(crate) fn node_volumes(&mut self) {
+        let (target, for_good) = (self.one_node(), self.chance(400));
+        let (off_ns, without_ns) = (self.between(500 * MS, 15 * SECOND), self.between(5 * SECOND, 25 * SECOND));
+        let at = self.time_for(off_ns + without_ns + SECOND);
+        self.push(Trigger::At(at), off_ns, FaultAction::LoseVolumes { target: target.clone(), for_good });
+        if !for_good && self.chance(800) {
+            let when = Trigger::At(at + off_ns + without_ns);
+            self.push_as_kind(Kind::NodePowerLoss, when, SECOND, FaultAction::PowerLoss { target });
+        }
+    }
+
     pub(crate) fn zone_lost(&mut self) {
         let zones = self.hosts.zones.max(1);
         let zone = self.between(0, u64::from(zones) - 1) as u32;

@@ -98,9 +98,9 @@ static FOCUS_AREAS: [FocusArea; 13] = {
         FocusArea {
             name: "storage",
             has_rollouts: false,
-            always: &[StatefulSets],
+            always: &[StatefulSets, KeptVolumes],
             often: &[Disks, Maintenance, Meddling, ChangingNodes],
-            faults: &[CONTROLLERS, AGENTS, &[Kind::WorkloadLag]],
+            faults: &[CONTROLLERS, AGENTS, &[Kind::WorkloadLag, Kind::NodeVolumes, Kind::NodePartition]],
         },
         FocusArea {
             name: "network",
@@ -144,12 +144,13 @@ static FOCUS_AREAS: [FocusArea; 13] = {
             name: "outages",
             has_rollouts: false,
             always: &[],
-            often: &[IdleCluster, DaemonSets, Disks, EditedPods, Configuration, MemoryPressure],
+            often: &[IdleCluster, DaemonSets, Disks, EditedPods, Configuration, MemoryPressure, KeptVolumes],
             faults: &[&[
                 Kind::NodeLost,
                 Kind::NodePartition,
                 Kind::NodePause,
                 Kind::NodeDisk,
+                Kind::NodeVolumes,
                 Kind::NodeKill,
                 Kind::ApiWrites,
             ]],

@@ -58,6 +58,9 @@ pub struct ClusterHistory {
     /// Events of the storage system, in order of time. Their times are exact.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<VolumeEvent>,
+    /// Observations of the data in local volumes, in order of time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data: Vec<crate::DataEvent>,
     /// Observations of the clients that extend the API, in order of time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exchanges: Vec<Exchange>,

@@ -188,7 +188,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// deleted, and all for a pod that is bound. No pod stays terminating. After a long outage of the registry, a pull
     /// may wait for its backoff, which is at most {PULL_BACKOFF_NS}.
     C48 "running containers" Nodes Liveness(CONVERGE_NS) "The running containers converge to the API's pods."
-        => Cluster(nodes::c48_what_runs::check) assumes [Health QuickPods OpenAdmission NumberedNodes];
+        => Cluster(nodes::c48_what_runs::check) assumes [Health VolumeDisk QuickPods OpenAdmission NumberedNodes];
     /// Terminating objects of every kind are removed within {bound} after any grace period, once no user's finalizer
     /// holds them or their contents.
     C49 "deletions" Controllers Liveness(CONVERGE_NS) "Terminating objects are removed in time."
@@ -215,7 +215,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// finished Jobs expire.
     C55 "workload progress" Workloads Liveness(CONVERGE_NS) "StatefulSets, DaemonSets and Jobs never stall."
         => Cluster(workloads::c55_workloads_progress::check)
-        assumes [Quiet Clocks RecordedRequests QuickPods OpenAdmission];
+        assumes [Quiet Clocks VolumeDisk RecordedRequests QuickPods OpenAdmission];
     /// A container reads from its volume the data that the previous container wrote, on any node.
     C56 "volume data" Volumes Safety "A volume keeps its data when its pod moves."
         => Cluster(volumes::c56_data_of_volumes::check) assumes [NoRestore NumberedNodes];
@@ -503,10 +503,15 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// volume follows the new pod.
     C128 "workload failover" Workloads Liveness(CONVERGE_NS) "Workloads and their volumes leave a lost node."
         => Cluster(workloads::c55_workloads_progress::without_a_node)
-        assumes [Quiet OneFault NoRestore RecordedRequests QuickPods OpenAdmission NumberedNodes]
+        assumes [Quiet OneFault VolumeDisk NoRestore RecordedRequests QuickPods OpenAdmission NumberedNodes]
         marks ["a node fell silent"];
     /// Whatever another tenant or an add-on does, each step of an application's life ends within {bound}: its
     /// Deployment, Service, autoscaler, rollout, Job, claim, and the deletions of its objects and of its namespace.
     C129 "bystander" Workloads Liveness(CONVERGE_NS) "One bad object, kind or add-on harms only itself."
         => Cluster(availability::bystander) assumes [Health OpenAdmission Sandboxes];
+    /// No container starts on a volume that lacks something that was synced to it, not even after the loss of a disk.
+    /// A node erases a local volume only while it has the policy `Delete` and its claim is gone. So a volume that a
+    /// user has retained or freed keeps its data, whatever was ordered before.
+    C130 "synced data" Volumes Safety "Synced data stays until the user's policy lets it go."
+        => Cluster(volumes::c130_synced_data::check) assumes [NoRestore NumberedNodes];
 } } }

@@ -70,7 +70,7 @@ macro_rules! workload_table {
             /// autoscaler compete for replicas.
             CompetingAppliers "competing-appliers" Extension => apiserver::competing_appliers::start;
             /// CustomResourceDefinitions are created, changed and deleted, two claim the same kind, and a webhook
-            /// converts objects.
+            /// converts objects. Objects that own Secrets are written while their versions and schema change.
             CustomKinds "custom-kinds" Extension => apiserver::custom_kinds::start;
             /// Admission webhooks are created, changed and deleted; they are slow, hang, fail and return invalid
             /// responses.
@@ -122,6 +122,9 @@ macro_rules! workload_table {
             /// A StatefulSet with a disk, a Job and a DaemonSet run on one node, and their pods are deleted by force
             /// once it is lost. The seeds of `squall` that lose a node always have it.
             Stranded "stranded" Named => workloads::stranded::start;
+            /// Pods write to local volumes and disks. Users delete their claims, change the reclaim policy, rescue
+            /// volumes that were to be deleted, and bind them to new claims, also while the node's agent is away.
+            KeptVolumes "kept-volumes" Busy(250) => volumes::kept_volumes::start;
         }
     };
 }

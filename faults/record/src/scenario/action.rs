@@ -248,7 +248,7 @@ pub(super) fn acts_at_once(what: &FaultAction) -> bool {
     use CloudFault::*;
     match what {
         Kill { .. } | Restart { .. } | Replace { .. } | Reconfigure { .. } | Crash { .. } => true,
-        PowerLoss { .. } | Lost { .. } | Membership { .. } => true,
+        PowerLoss { .. } | Lost { .. } | LoseVolumes { .. } | Membership { .. } => true,
         Cloud(Terminate { .. } | Reclaim { .. } | LostZone { .. }) => true,
         Cloud(NewTemplate { .. } | ReplaceGroup { .. } | Suspend { .. } | FullQuota) => true,
         _ => what.happens_once(),

@@ -199,6 +199,13 @@ impl ClusterHistoryBuilder {
         self
     }
 
+    /// Adds an observation of the local volume `v` on the first node.
+    pub(crate) fn data(&mut self, change: record::DataChange) -> &mut Self {
+        let at_ns = seconds(self.now_s);
+        self.record.cluster.data.push(record::DataEvent { at_ns, node: 0, volume: "v".to_owned(), change });
+        self
+    }
+
     /// Stores a version of the ConfigMap that the reader pods mount. It has one key, with this value.
     pub(crate) fn settings(&mut self, value: &str) -> &mut Self {
         self.put("core/configmaps/fleet/settings", &json!({"metadata": {}, "data": {"key": value}}).to_string())

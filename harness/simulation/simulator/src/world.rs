@@ -347,6 +347,23 @@ impl World {
         entries.into_iter().map(|entry| entry.name).collect()
     }
 
+    /// Appends to a file of `host` and syncs it, as a container does. Takes no time. Returns false without a change if
+    /// the file's directory is missing, or the disk is stalled, full or fails.
+    pub fn append_and_sync(&self, host: HostId, path: &str, bytes: &[u8]) -> bool {
+        let disk = self.host(host).disk.clone();
+        let DiskFaults { stalled, full, write_error_permille, sync_error_permille, .. } = disk.faults();
+        let works = !stalled && !full && write_error_permille == 0 && sync_error_permille == 0;
+        works && disk.commit_files(|files| files.append(path, bytes, 0o644)).is_ok()
+    }
+
+    /// Exchanges the contents of two directories of `host`, as when another disk is mounted. Creates missing ones.
+    ///
+    /// Panics if a path leads through a file.
+    pub fn exchange_files(&self, host: HostId, one: &str, other: &str) {
+        let disk = self.host(host).disk.clone();
+        disk.commit_files(|files| files.exchange(one, other)).expect("both paths are directories");
+    }
+
     /// Returns the true time since the simulation began, in nanoseconds. Under turmoil, a process gets a time within
     /// the current step, which ends at the harness's current time.
     pub fn now_ns(&self) -> Ns {

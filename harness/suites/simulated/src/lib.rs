@@ -23,7 +23,7 @@
 //! | `settings`, `external`, `linked`, `suite` | the configuration of servers, and the parts that few scenarios run |
 //! | `listener`, `observer`, `sampler`, `archive`, `log`, `routes`, `encryption` | observations |
 //! | `application`, `injector`, `component`, `crowd`, `view`, `writes` | faults, and the application under them |
-//! | `credentials`, `disks`, `files`, `logind`, `kernels`, `metrics` | the surroundings of servers and agents |
+//! | `credentials`, `disks`, `files`, `local_volumes`, `logind`, `kernels`, `metrics` | the surroundings of hosts |
 //! | `addresses`, `effects`, `trial` | shared values |
 //!
 //! **Invariant:** equal trials give equal logs (`the_same_trial_gives_the_same_log` in tests/integration/trial.rs, and
@@ -44,6 +44,7 @@ mod injector;
 mod kernels;
 mod linked;
 mod listener;
+mod local_volumes;
 mod log;
 mod logind;
 mod metrics;

@@ -33,6 +33,7 @@ pub(crate) fn advertised(ip: IpAddr) -> Option<Ipv4Addr> {
 /// killed pod that never restarts has failed permanently, and tests may expect it to succeed. Tests also do not retry
 /// after an internal error, and expect their writes to persist.
 pub(crate) fn allows(kind: Kind) -> bool {
-    let ends_containers = matches!(kind, Kind::NodePowerLoss | Kind::NodeLost | Kind::ZoneLost | Kind::NodeDisk);
+    use Kind::{NodeDisk, NodeLost, NodePowerLoss, NodeVolumes, ZoneLost};
+    let ends_containers = matches!(kind, NodePowerLoss | NodeLost | NodeVolumes | ZoneLost | NodeDisk);
     !ends_containers && !matches!(kind, Kind::ApiWrites | Kind::Restore) && kind.row().scope != faults::Scope::Container
 }

@@ -3,6 +3,7 @@
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::routine::{NAMESPACE, Routine, change, create, create_pod, draining, one_of};
 use crate::cluster::tasks::Tasks;
+use crate::cluster::volumes::claims;
 use rt::random::Random;
 use serde_json::{Value, json};
 
@@ -102,8 +103,9 @@ fn draw_pod(name: &str, random: &mut Random) -> ApiWrite {
             }
         }
         6 => {
-            let claim = json!({"volumeClaimTemplate": {"spec": crate::cluster::volumes::claims::claim("local-path")}});
-            spec["volumes"] = json!([{"name": "scratch", "ephemeral": claim}]);
+            let claim = json!({"volumeClaimTemplate": {"spec": claims::claim("local-path")}});
+            spec["volumes"] = json!([{"name": "data", "ephemeral": claim}]);
+            main["volumeMounts"] = claims::mounts();
         }
         7 => {
             main["env"] = variable("HOLLOW_READY", "never");

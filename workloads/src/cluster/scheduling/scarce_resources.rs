@@ -121,6 +121,7 @@ fn compete(random: &mut Random) -> Vec<ApiWrite> {
         }
         4..=6 => {
             let volume = json!({"name": "data", "persistentVolumeClaim": {"claimName": EXCLUSIVE_CLAIM}});
+            main["volumeMounts"] = claims::mounts();
             create_with(name, &main, json!({"volumes": [volume]}))
         }
         _ => ApiWrite::delete_pod(NAMESPACE, name),

@@ -22,6 +22,11 @@ pub(crate) fn claim(class: &str) -> Value {
     json!({"storageClassName": class, "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}})
 }
 
+/// Returns the mounts of a container that writes to the volume `data`.
+pub(crate) fn mounts() -> Value {
+    json!([{"name": "data", "mountPath": "/data"}])
+}
+
 pub(crate) fn routine() -> Routine {
     // A deleted volume stays as long as its claim does.
     let claims = CLAIMS.map(|name| delete("persistentvolumeclaims", name, "Background"));
@@ -74,7 +79,8 @@ fn action(random: &mut Random) -> Vec<ApiWrite> {
 }
 
 fn create_brief() -> [ApiWrite; 2] {
-    let container = draining("hollow/web:1");
+    let mut container = draining("hollow/web:1");
+    container["volumeMounts"] = mounts();
     let volume = json!({"name": "data", "persistentVolumeClaim": {"claimName": BRIEF}});
     let spec = json!({"terminationGracePeriodSeconds": 3, "containers": [container], "volumes": [volume]});
     [create("persistentvolumeclaims", BRIEF, &claim("local-path")), create_pod(BRIEF, &json!({"app": BRIEF}), &spec)]

@@ -22,7 +22,7 @@ fn on_disks() -> Routine {
     spec["replicas"] = 2.into();
     spec["podManagementPolicy"] = "Parallel".into();
     spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claims::claim("disks")}]);
-    spec["template"]["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "data", "mountPath": "/data"}]);
+    spec["template"]["spec"]["containers"][0]["volumeMounts"] = claims::mounts();
     let action = |random: &mut Random| {
         let pod = format!("vault-{}", random.below(2));
         vec![match random.below(10) {
@@ -41,8 +41,7 @@ fn on_disks() -> Routine {
 }
 
 fn backup(node: &str) -> ApiWrite {
-    let container =
-        json!({"name": "main", "image": "hollow/job:1", "volumeMounts": [{"name": "data", "mountPath": "/data"}]});
+    let container = json!({"name": "main", "image": "hollow/job:1", "volumeMounts": claims::mounts()});
     let volume = json!({"name": "data", "persistentVolumeClaim": {"claimName": "archive"}});
     let spec = json!({
         "restartPolicy": "Never", "nodeSelector": {"kubernetes.io/hostname": node}, "containers": [container],

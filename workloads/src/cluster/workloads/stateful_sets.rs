@@ -8,7 +8,7 @@ use crate::cluster::tasks::Tasks;
 use crate::cluster::volumes::claims;
 use api::volume::local_path;
 use rt::random::Random;
-use serde_json::json;
+use serde_json::{Value, json};
 
 pub(crate) fn start(tasks: &mut Tasks) {
     tasks.routine(stateful);
@@ -22,14 +22,14 @@ fn stateful(random: &mut Random) -> Routine {
     }
     let action = |random: &mut Random| match random.below(14) {
         0..=2 => vec![change("statefulsets", "db", &json!({"replicas": random.below(5)}))],
-        3..=6 => vec![change("statefulsets", "db", &with_image("db", draw_image(random)))],
+        3..=6 => vec![change("statefulsets", "db", &writer(draw_image(random)))],
         7..=8 => vec![ApiWrite::delete_pod(NAMESPACE, &format!("db-{}", random.below(3)))],
         9 => reset_replica(random),
         10 => vec![partition(random.below(3))],
         11 => vec![delete("statefulsets", "db", one_of(random, &POLICIES)), database(random)],
         _ => vec![database(random)],
     };
-    let mut last = vec![change("statefulsets", "db", &with_image("db", IMAGES[0])), partition(0)];
+    let mut last = vec![change("statefulsets", "db", &writer(IMAGES[0])), partition(0)];
     if random.chance(500) {
         last.extend(reset_replica(random));
     }
@@ -42,8 +42,16 @@ fn reset_replica(random: &mut Random) -> Vec<ApiWrite> {
     vec![delete("persistentvolumeclaims", &format!("data-{pod}"), "Background"), ApiWrite::delete_pod(NAMESPACE, &pod)]
 }
 
+/// Returns the part of the database's spec that sets the image. A claim of the same name replaces its `emptyDir`.
+fn writer(image: &str) -> Value {
+    let mut spec = with_image("db", image);
+    spec["template"]["spec"]["containers"][0]["volumeMounts"] = claims::mounts();
+    spec["template"]["spec"]["volumes"] = json!([{"name": "data", "emptyDir": {}}]);
+    spec
+}
+
 fn database(random: &mut Random) -> ApiWrite {
-    let mut spec = with_image("db", IMAGES[0]);
+    let mut spec = writer(IMAGES[0]);
     spec["replicas"] = 3.into();
     spec["minReadySeconds"] = one_of(random, &[0, 0, 2]).into();
     spec["revisionHistoryLimit"] = one_of(random, &[0, 10]).into();

@@ -48,7 +48,7 @@ fn objects(node: &str, until_ns: Ns, has_disks: bool) -> Vec<ApiWrite> {
     set["template"]["spec"]["affinity"] = affinity.clone();
     if has_disks {
         set["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claims::claim(NAME)}]);
-        set["template"]["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "data", "mountPath": "/data"}]);
+        set["template"]["spec"]["containers"][0]["volumeMounts"] = claims::mounts();
     }
     let container = json!({"name": "main", "image": "hollow/job:1", "command": ["sleep", POD_SECONDS.to_string()]});
     let job = json!({

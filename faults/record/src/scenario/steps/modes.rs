@@ -59,6 +59,8 @@ pub(super) fn modes(kind: Kind) -> Vec<(&'static str, FaultAction)> {
         ("restart", Restart { target: any() }),
         ("power-loss", PowerLoss { target: any() }),
         ("lost", Lost { target: any() }),
+        ("unmounted", LoseVolumes { target: any(), for_good: false }),
+        ("replaced", LoseVolumes { target: any(), for_good: true }),
         ("shutdown", Shutdown { target: any() }),
         ("pause", Pause { target: any() }),
         ("newer", Replace { target: any(), newer: true }),

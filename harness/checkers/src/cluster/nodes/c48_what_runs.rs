@@ -129,6 +129,7 @@ fn missing(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
             absences(instances(&world.runs, life.uid, &container.name), &preparing, policy, (bound.at_ns, until_ns))
         {
             let able_ns = driver_available_ns(world, bound.pod).max(world.supplied_ns(bound.pod, until_ns));
+            let able_ns = able_ns.max(world.has_disks_ns(Guarantee::C48, bound.pod, until_ns));
             let calm_ns = world.exclusions.longest_calm_ns(Some(node), from_ns.max(able_ns), until_ns);
             findings.took(calm_ns);
             if calm_ns > CONVERGE_NS {

@@ -84,7 +84,7 @@ impl Loss {
 }
 
 fn judge_workloads(world: &World<'_>, ended_ns: Ns, loss: Option<&Loss>, findings: &mut Findings) {
-    let timeline = &world.timeline;
+    let (timeline, guarantee) = (&world.timeline, if loss.is_some() { Guarantee::C128 } else { Guarantee::C55 });
     let last = |prefix| timeline.below(prefix).filter_map(|(key, _)| timeline.at_time(key, ended_ns));
     let is_lost = |node: &str| loss.is_some_and(|it| it.node == node);
     let nodes: Vec<&Node> = last(NODES)
@@ -118,7 +118,8 @@ fn judge_workloads(world: &World<'_>, ended_ns: Ns, loss: Option<&Loss>, finding
             let is_late = failed >= LONG_BACKOFF || (failed > 0 && skew_ns(world.record, ended_ns) > 0);
             // If a pod became ready on a node whose clock was ahead, it becomes available that much later.
             let awaits_clock = min_ready_ns(world, Some(spec.min_ready_seconds)) > CONVERGE_NS / 2;
-            let awaits_cloud = pods.iter().any(|pod| world.supplied_ns(pod, ended_ns) + CONVERGE_NS > ended_ns);
+            let supplied_ns = |pod| world.supplied_ns(pod, ended_ns).max(world.has_disks_ns(guarantee, pod, ended_ns));
+            let awaits_supply = pods.iter().any(|pod| supplied_ns(pod) + CONVERGE_NS > ended_ns);
             // The pod of an earlier StatefulSet of the same name keeps its name from the new set.
             let namesakes = last(PODS).filter_map(|it| it.pod()).filter(|pod| {
                 let set = pod.name().rsplit_once('-').map(|(set, _)| set);
@@ -131,7 +132,7 @@ fn judge_workloads(world: &World<'_>, ended_ns: Ns, loss: Option<&Loss>, finding
             let awaits_rollout = loss.is_some() && prefix == DAEMON_SETS && pods.iter().any(is_old);
             if is_late
                 || awaits_clock
-                || awaits_cloud
+                || awaits_supply
                 || awaits_node
                 || awaits_rollout
                 || pods.iter().any(|pod| is_backing_off(pod))

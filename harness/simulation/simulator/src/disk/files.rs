@@ -37,6 +37,11 @@ impl SimDisk {
         state.change_files(change)
     }
 
+    /// Calls `change` immediately, ignoring disk faults. If it succeeds, commits the journal as a sync does.
+    pub(crate) fn commit_files(&self, change: impl FnOnce(&mut Files) -> io::Result<()>) -> io::Result<()> {
+        self.state().change_files(|files| change(files).map(|()| files.commit(now())))
+    }
+
     /// Like [`Self::change_files`], for a change at `path`. Faults of the disk spare `/run`, which is in memory.
     pub(crate) async fn change_path<T>(
         &self,

@@ -89,10 +89,37 @@ impl Files {
     /// Prepares a change at time `now`: commits the tree if the last commit is old enough.
     pub(crate) fn begin_change(&mut self, now: Ns) {
         if now.saturating_sub(self.committed_at) >= COMMIT_NS {
-            self.committed = self.tree.clone();
-            self.committed_at = now;
+            self.commit(now);
         }
         self.changed_at = now;
+    }
+
+    pub(crate) fn commit(&mut self, now: Ns) {
+        self.committed = self.tree.clone();
+        self.committed_at = now;
+    }
+
+    pub(crate) fn append(&mut self, path: &str, bytes: &[u8], mode: u32) -> io::Result<()> {
+        let file = self.tree.file(path, mode)?;
+        self.tree.edit(file, |content| {
+            // The committed tree may share the content. Its copy has room, so that it is not copied again at once.
+            if Arc::get_mut(content).is_none() {
+                let mut copy = Vec::with_capacity(content.capacity().max(content.len() + bytes.len()));
+                copy.extend_from_slice(content);
+                *content = Arc::new(copy);
+            }
+            Arc::make_mut(content).extend_from_slice(bytes);
+        });
+        Ok(())
+    }
+
+    /// Exchanges the contents of two directories, which it creates if they are missing.
+    pub(crate) fn exchange(&mut self, one: &str, other: &str) -> io::Result<()> {
+        let (one, other) = (self.tree.directory(one)?, self.tree.directory(other)?);
+        let names = Node::Dir(self.tree.names(one)?.clone());
+        self.tree.inode_mut(one).node = Node::Dir(self.tree.names(other)?.clone());
+        self.tree.inode_mut(other).node = names;
+        Ok(())
     }
 
     pub(crate) fn power_loss(&mut self, now: Ns) {
@@ -192,20 +219,7 @@ impl FileSystem for SimDisk {
     }
 
     async fn append(&self, path: &str, bytes: Bytes, mode: u32) -> io::Result<()> {
-        self.change_path(path, bytes.len() as u64 + 1, |files| {
-            let file = files.tree.file(path, mode)?;
-            files.tree.edit(file, |content| {
-                // The committed tree may share the content. Its copy has room, so that it is not copied again at once.
-                if Arc::get_mut(content).is_none() {
-                    let mut copy = Vec::with_capacity(content.capacity().max(content.len() + bytes.len()));
-                    copy.extend_from_slice(content);
-                    *content = Arc::new(copy);
-                }
-                Arc::make_mut(content).extend_from_slice(&bytes);
-            });
-            Ok(())
-        })
-        .await
+        self.change_path(path, bytes.len() as u64 + 1, |files| files.append(path, &bytes, mode)).await
     }
 
     async fn symlink(&self, link: &str, target: String) -> io::Result<()> {

@@ -386,6 +386,15 @@ impl Tree {
         }
     }
 
+    /// Returns what is at the absolute `path`, creating it and its parents as directories if they are missing.
+    pub(super) fn directory(&mut self, path: &str) -> io::Result<u64> {
+        if let Some((parent, _)) = path.rsplit_once('/') {
+            self.directory(parent)?;
+        }
+        let (place, new) = (self.find(path, true)?, Inode::new(Node::Dir(OrdMap::new()), DIR_MODE, Timestamp::now()));
+        Ok(place.found.unwrap_or_else(|| self.add(place, new)))
+    }
+
     /// Changes the content of a file with `edit`.
     pub(super) fn edit(&mut self, number: u64, edit: impl FnOnce(&mut Arc<Vec<u8>>)) {
         let inode = self.inode_mut(number);

@@ -197,6 +197,22 @@ mod simulated {
     }
 
     #[test]
+    fn a_synced_file_survives_a_power_loss_and_moves_with_its_disk() {
+        with_two(config(), |scene| async move {
+            let (world, host) = (&scene.world, scene.a);
+            assert!(!world.append_and_sync(host, "/tmp/data/file", b"0"), "its directory is missing");
+            scene.on(host, fs::create_dir_all("/tmp/data", 0o700)).await.unwrap();
+            assert!(world.append_and_sync(host, "/tmp/data/file", b"1"));
+            scene.on(host, fs::append("/tmp/data/file", "2", 0o600)).await.unwrap();
+            world.power_off(host);
+            world.exchange_files(host, "/tmp/data", "/mnt/other");
+            assert_eq!(world.file_names(host, "/tmp/data"), [""; 0]);
+            assert_eq!(world.file(host, "/mnt/other/file"), Some(b"1".to_vec()));
+        })
+        .unwrap();
+    }
+
+    #[test]
     fn a_full_disk_refuses_new_names_and_content_and_a_failing_one_fails() {
         let disk = DiskConfig { capacity_bytes: 1000, ..DiskConfig::default() };
         let seen = with_two(Config { disk, ..config() }, |scene| async move {

@@ -24,6 +24,10 @@ pub(crate) enum Action {
     PowerOff(Host),
     /// Replaces the disk of a host without power by an empty one.
     ReplaceDisk(Host),
+    /// Keeps a node without power from mounting the disk of its local volumes in its next boot.
+    UnmountVolumes(Host),
+    /// Replaces that disk by an empty one.
+    ReplaceVolumes(Host),
     /// Sets the faults of a node's containers.
     Containers(Host, ContainerTrouble),
     /// Makes a node's containers crash.
@@ -173,6 +177,12 @@ fn host_actions(host: Host, was: HostTrouble, is: HostTrouble, actions: &mut Vec
         | (Power::Running, Power::Running)
         | (Power::Killed, Power::Killed)
         | (Power::Off, Power::Off) => {}
+    }
+    if is.unmounted_volumes > was.unmounted_volumes {
+        actions.push(Action::UnmountVolumes(host));
+    }
+    if is.replaced_volumes > was.replaced_volumes {
+        actions.push(Action::ReplaceVolumes(host));
     }
     if is.lost > was.lost {
         actions.push(Action::ReplaceDisk(host));

@@ -61,6 +61,11 @@ impl Wanted {
                 self.power(host, Power::Off);
                 self.host(host).lost += 1;
             }),
+            FaultAction::LoseVolumes { for_good, .. } => hosts.for_each(|host| {
+                self.power(host, Power::Off);
+                let trouble = self.host(host);
+                *if *for_good { &mut trouble.replaced_volumes } else { &mut trouble.unmounted_volumes } += 1;
+            }),
             FaultAction::Shutdown { .. } => hosts.for_each(|host| {
                 self.host(host).shutdowns += 1;
                 if now_ns >= active.from_ns + SHUTDOWN_NS {

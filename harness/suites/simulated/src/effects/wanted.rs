@@ -61,6 +61,10 @@ pub(super) struct HostTrouble {
     pub(super) containers: ContainerTrouble,
     /// Number of faults that destroyed its disk.
     pub(super) lost: u32,
+    /// Number of faults that keep the disk of its local volumes from being mounted.
+    pub(super) unmounted_volumes: u32,
+    /// Number of faults that replaced that disk.
+    pub(super) replaced_volumes: u32,
     /// Number of faults that made its containers crash.
     pub(super) crashes: u32,
     /// Number of faults that made its containers run out of memory.
@@ -144,6 +148,8 @@ impl Default for HostTrouble {
             disk: DiskTrouble::default(),
             containers: ContainerTrouble::default(),
             lost: 0,
+            unmounted_volumes: 0,
+            replaced_volumes: 0,
             crashes: 0,
             starved: 0,
             sandbox_crashes: 0,

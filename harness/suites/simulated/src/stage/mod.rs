@@ -23,6 +23,7 @@ use crate::effects::{Action, DiskTrouble, Host, LinkTrouble, Topology};
 use crate::encryption::StoredSecrets;
 use crate::injector::{HostStates, Injector};
 use crate::listener::Listener;
+use crate::local_volumes::LocalVolumes;
 use crate::observer::Observer;
 use crate::sampler::Sampler;
 use crate::settings::Settings;
@@ -372,6 +373,7 @@ impl Stage {
             Action::Kill(host) => world.kill(id(host)),
             Action::ReplaceDisk(host) => {
                 if !world.is_powered(id(host)) {
+                    self.act(Action::ReplaceVolumes(host));
                     world.replace_disk(id(host));
                     if let Some(node) = host.node() {
                         let at_ns = world.now_ns();
@@ -379,6 +381,8 @@ impl Stage {
                     }
                 }
             }
+            Action::UnmountVolumes(host) => self.nodes.change_volumes(host, |it, node| it.set_mounted(node, false)),
+            Action::ReplaceVolumes(host) => self.nodes.change_volumes(host, LocalVolumes::replace_disk),
             Action::Containers(host, trouble) => self.set_container_faults(host, trouble),
             Action::Shutdown(host) => host.node().into_iter().for_each(|node| self.nodes.announce_shutdown(node)),
             Action::Crash(host) => self.end_containers(host, Fault::Crash(1)),
@@ -442,6 +446,7 @@ impl Stage {
                     }
                 }
                 world.power_off(id(host));
+                self.nodes.change_volumes(host, |it, node| it.set_mounted(node, true));
             }
             Action::Start(host) => {
                 world.restart(id(host));
@@ -498,6 +503,9 @@ impl Stage {
             };
             if let Some(reordering) = reordering.take_if(is_due) {
                 self::reordering(reordering.way).await;
+            }
+            if at_ns.is_multiple_of(record::DATA_PROBE_NS) {
+                self.nodes.local_volumes.iter().for_each(|volumes| volumes.probe());
             }
             if at_ns.is_multiple_of(SECOND) {
                 self.count_requests();
@@ -572,6 +580,7 @@ impl Stage {
                 readings: self.nodes.files.as_ref().map(|files| files.readings()).unwrap_or_default(),
                 cgroups: self.nodes.files.as_ref().and_then(|files| files.sample_cgroups()),
                 volumes: self.nodes.volume_events(),
+                data: self.nodes.local_volumes.as_ref().map(|volumes| volumes.finish()).unwrap_or_default(),
                 cloud: self.nodes.cloud.as_ref().map(|cloud| cloud.history()),
                 floods: lock(&self.flood_results).iter().map(|flood| lock(flood).clone()).collect(),
                 probes,

@@ -12,6 +12,7 @@ use crate::disks::Disks;
 use crate::effects::{ContainerTrouble, Host};
 use crate::files::Files;
 use crate::kernels;
+use crate::local_volumes::LocalVolumes;
 use crate::routes::{self, RouteSamples};
 use crate::stage::cloud::Cloud;
 use crate::stage::{Process, Stage};
@@ -56,8 +57,11 @@ pub(crate) struct Nodes {
     /// The storage system, in trials whose users create volumes.
     pub(crate) disks: Option<Arc<Disks>>,
     pub(crate) cloud: Option<Cloud>,
-    /// The files of the nodes, in trials whose pods read configuration, are resized, or fill the memory or a disk.
+    /// The files of the nodes, in trials whose pods read configuration, keep data, are resized, or fill the memory or a
+    /// disk.
     pub(crate) files: Option<Arc<Files>>,
+    /// The data in local volumes, if nodes have files. An application has its own.
+    pub(crate) local_volumes: Option<Arc<LocalVolumes>>,
     /// The running agent of each node, once it has started.
     pub(super) agents: Vec<Mutex<Option<Arc<Agent>>>>,
     /// The injected container faults of each node.
@@ -108,6 +112,7 @@ impl Nodes {
             has(UserWorkload::Site) || trial.schedule.faults.iter().any(|it| it.kind == Kind::NodeShutdown);
         let need_files = [
             UserWorkload::Configuration,
+            UserWorkload::KeptVolumes,
             UserWorkload::MemoryPressure,
             UserWorkload::DiskPressure,
             UserWorkload::ScarceResources,
@@ -119,7 +124,9 @@ impl Nodes {
         Self {
             crowd,
             flood,
-            disks: (has(UserWorkload::Disks) || has(UserWorkload::Stranded))
+            disks: [UserWorkload::Disks, UserWorkload::Stranded, UserWorkload::KeptVolumes]
+                .into_iter()
+                .any(has)
                 .then(|| Disks::new(world, config.faults_ns, None)),
             cloud: config
                 .cluster
@@ -127,6 +134,7 @@ impl Nodes {
                 .filter(|_| has(UserWorkload::Cloud))
                 .map(|it| Cloud::new(world, it.zones, seed)),
             files,
+            local_volumes: (has_files && config.application.is_none()).then(|| LocalVolumes::new(world, &ids)),
             shutdowns: ids.iter().filter(|_| shuts_down).map(|_| Arc::default()).collect(),
             serve_ingresses: has(UserWorkload::Site),
             hung: Mutex::default(),
@@ -160,6 +168,13 @@ impl Nodes {
 
     pub(crate) fn announce_shutdown(&self, node: u32) {
         self.shutdowns.get(node as usize).into_iter().for_each(|shutdown| shutdown.notify_waiters());
+    }
+
+    /// Applies a fault to the disk of a host's local volumes, if it is a node and the trial follows their data.
+    pub(crate) fn change_volumes(&self, host: Host, change: impl FnOnce(&LocalVolumes, u32)) {
+        if let Some((volumes, node)) = self.local_volumes.as_ref().zip(host.node()) {
+            change(volumes, node);
+        }
     }
 
     /// Returns the events of both storage systems, in order of time.
@@ -289,6 +304,9 @@ impl Stage {
         }
         if let Some(files) = &self.nodes.files {
             files.equip(node as usize, &mut config);
+        }
+        if let Some(volumes) = &self.nodes.local_volumes {
+            volumes.equip(node, &mut config);
         }
         if let Some(cloud) = &self.nodes.cloud {
             cloud.equip(node, &mut config);

@@ -1,7 +1,7 @@
 //! Trials as the harness runs them.
 
 use faults::{Actor, Component, Cut, Fault, FaultAction, Informer, Kind, Schedule, Target, Trigger};
-use record::{ClusterEvent, Config, Observation, Outcome, Record, Request};
+use record::{ClusterEvent, Config, DataChange, Observation, Outcome, Record, Request, UserWorkload};
 use simulated::{Reordering, Trial, run, scenario, trial};
 
 pub(crate) const SECOND: u64 = 1_000_000_000;
@@ -328,6 +328,26 @@ fn a_node_that_loses_its_power_while_its_agent_is_dead_is_seen_to_lose_its_conta
         .iter()
         .filter(|cluster_event| matches!(cluster_event, ClusterEvent::NodeDown { node: 0, .. }));
     assert_eq!(losses.count(), 1);
+}
+
+#[test]
+fn pods_wait_for_a_disk_that_is_not_mounted_and_then_find_their_data() {
+    let target = || Target::Nodes((0..4).collect());
+    let fault = |id, kind, at_s: u64, what| Fault { id, kind, when: Trigger::At(at_s * SECOND), for_ns: SECOND, what };
+    let faults = vec![
+        fault(0, Kind::NodeVolumes, 12, FaultAction::LoseVolumes { target: target(), for_good: false }),
+        fault(1, Kind::NodePowerLoss, 20, FaultAction::PowerLoss { target: target() }),
+    ];
+    let workloads = Some([UserWorkload::KeptVolumes].into());
+    let config = Config { freeze_minority_permille: 0, workloads, ..shorter("squall", 22, 15) };
+    let record = run(Trial { schedule: Schedule { faults }, ..trial(config, 1) }).record;
+    judge(&record);
+    let data = &record.cluster.data;
+    let is_read_again = |volume: &str| {
+        let mut later = data.iter().filter(|it| it.volume == volume && it.at_ns > 20 * SECOND);
+        later.any(|it| matches!(it.change, DataChange::Read { found: 1.., .. }))
+    };
+    assert!(data.iter().any(|it| it.change == DataChange::Missing && is_read_again(&it.volume)), "{data:#?}");
 }
 
 #[test]

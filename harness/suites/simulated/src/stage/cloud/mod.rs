@@ -87,7 +87,8 @@ pub(crate) fn scenario(store: Config) -> Config {
 /// Returns a swarm that enables about four kinds of cloud fault per trial, and about as many other kinds.
 pub(crate) fn swarm() -> Swarm {
     // A restore leaves volumes behind on purpose, and the cloud has its own ways to lose a machine or a zone.
-    let usual = Kind::all().filter(|kind| !matches!(kind, Kind::Restore | Kind::NodeLost | Kind::ZoneLost));
+    let usual =
+        Kind::all().filter(|kind| !matches!(kind, Kind::Restore | Kind::NodeLost | Kind::NodeVolumes | Kind::ZoneLost));
     let mut own_permille: BTreeMap<Kind, u32> = Kind::of_cloud().map(|kind| (kind, 250)).collect();
     own_permille
         .extend([Kind::CloudStale, Kind::CloudResponse, Kind::CloudVolume, Kind::CrashPoint].map(|it| (it, 550)));
