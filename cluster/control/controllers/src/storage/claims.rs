@@ -112,6 +112,10 @@ fn mark_lost(caches: &Caches, claim: &Claim, reason: &'static str, message: &str
 fn bind(claim: &Claim, volume: &PersistentVolume) -> Plan {
     let mut plan = Plan::nothing();
     if claim_ref(volume).is_none_or(|reserved| reserved.uid.is_none()) {
+        // A user has just freed the volume. It becomes available first, so that no claim is bound to a released one.
+        if volume.status.as_ref().is_some_and(|it| matches!(it.phase.as_deref(), Some("Released" | "Failed"))) {
+            return plan;
+        }
         let mut taken = volume.clone();
         if taken.spec.get_or_insert_default().claim_ref.replace(reference(claim)).is_none() {
             annotate(&mut taken.metadata, BOUND_BY_CONTROLLER, "yes");

@@ -65,6 +65,19 @@ fn two_claims_never_share_a_volume() {
 }
 
 #[test]
+fn a_freed_volume_is_bound_only_once_it_is_available() {
+    let mut fake = Fake::new();
+    add_volume(&mut fake, "v", "2Gi");
+    let reserved = json!({"namespace": "default", "name": "gone", "uid": "gone"});
+    fake.patch::<PersistentVolume>("v", &json!({"spec": {"claimRef": reserved}}));
+    assert_eq!(settle(&mut fake), "v:Released");
+    fake.patch::<PersistentVolume>("v", &json!({"spec": {"claimRef": null}}));
+    add_claim(&mut fake, "a", &json!({"volumeName": "v"}));
+    assert_eq!(settle(&mut fake), "v:Available");
+    assert_eq!(settle(&mut fake), "v:Bound");
+}
+
+#[test]
 fn deleted_storage_stays_while_it_is_used() {
     let mut fake = Fake::new();
     add_volume(&mut fake, "v", "2Gi");
