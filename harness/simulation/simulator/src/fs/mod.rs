@@ -94,6 +94,7 @@ impl Files {
         self.changed_at = now;
     }
 
+    /// Makes all changes so far survive a power loss.
     pub(crate) fn commit(&mut self, now: Ns) {
         self.committed = self.tree.clone();
         self.committed_at = now;
