@@ -160,8 +160,10 @@ async fn last_settings(purpose: Purpose, dir: &str, given: &Values) -> Result<Va
         let runtimes = nodes.iter().flat_map(|node| &node.runtimes).map(ToString::to_string);
         last.extend(likeliest("runtime", runtimes.collect()));
     }
+    // An uninstallation leaves the directory of a node if that has files of others, but leaves no credentials.
+    let has_joined = read(dir, "agent.json").await?.is_some() || read(dir, "machine-secret").await?.is_some();
     // In a cloud, an agent without a name has that of its instance.
-    if given.contains_key("node") && !last.contains_key("node") {
+    if has_joined && given.contains_key("node") && !last.contains_key("node") {
         last.extend(likeliest("node", nodes.into_iter().map(|node| node.name).collect()));
     }
     if purpose == Purpose::Up
