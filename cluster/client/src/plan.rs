@@ -1,5 +1,6 @@
 //! The result of a decision: writes to perform, and reasons for waiting.
 
+use crate::premise::Premise;
 use crate::write::Write;
 use api::core::v1::ObjectReference;
 use api::{Object, ObjectMeta, Resource};
@@ -82,6 +83,12 @@ impl Plan {
     /// Returns a plan with these writes.
     pub fn writes(writes: Vec<Write>) -> Self {
         Self { writes, ..Self::default() }
+    }
+
+    /// Makes each write [rest on](Write::only_if) a premise.
+    pub fn only_if(mut self, premise: &Premise) -> Self {
+        self.writes.iter_mut().for_each(|write| write.premises.push(premise.clone()));
+        self
     }
 
     /// Returns whether the plan has no writes.

@@ -228,14 +228,6 @@ impl Write {
         self
     }
 
-    /// Restricts a delete to this version of the object.
-    pub fn with_version(mut self, version: &str) -> Self {
-        if let Verb::Delete { resource_version, .. } = &mut self.verb {
-            *resource_version = Some(version.to_owned());
-        }
-        self
-    }
-
     /// Sets the propagation policy of a delete.
     pub fn with_propagation(mut self, policy: Propagation) -> Self {
         if let Verb::Delete { propagation, .. } = &mut self.verb {

@@ -55,9 +55,11 @@ pub(super) fn reconcile(caches: &Caches, key: &Key, _now: Now) -> Plan {
     let (Some(service), Some(endpoints)) = (service, endpoints) else {
         let known = caches.revision(Service::resource()).min(caches.revision(Endpoints::resource()));
         let missing = if service.is_none() { Service::resource() } else { Endpoints::resource() };
-        let mut plan = slices::plan_without_service(&slices, known);
-        plan.writes.iter_mut().for_each(|it| it.premises.push(Premise::absent(missing, &key.namespace, &key.name)));
-        return plan;
+        return slices::plan_without_service(&slices, known).only_if(&Premise::absent(
+            missing,
+            &key.namespace,
+            &key.name,
+        ));
     };
     let skipped = endpoints.labels().get(SKIPPED).is_some_and(|skipped| skipped == "true");
     if endpoint::has_selector(service) || skipped || endpoints.annotations().contains_key(LOCK) {

@@ -20,7 +20,7 @@ use api::core::v1::{AttachedVolume, Node, NodeStatus, PersistentVolume, Persiste
 use api::csi::{self, VolumeId};
 use api::storage::v1::{CSIDriver, VolumeAttachment, VolumeAttachmentSource, VolumeAttachmentSpec};
 use api::{ObjectExt, ObjectMeta, is_node_ready, volume};
-use client::{By, Caches, Controller, Key, Memo, Now, Plan, Watch, Write};
+use client::{By, Caches, Controller, Key, Memo, Now, Plan, Premise, Watch, Write};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -195,10 +195,16 @@ impl<'a> View<'a> {
                 return;
             }
         }
-        if let Some(node) = node.filter(|node| self.is_listed(node)) {
-            plan.writes.push(self.list(node, false));
-        }
-        plan.writes.push(Write::delete(attachment));
+        let cause = match node {
+            // That write checks the node's version.
+            Some(node) if self.is_listed(node) => {
+                plan.writes.push(self.list(node, false));
+                None
+            }
+            Some(node) => Some(Premise::unchanged(&**node)),
+            None => Some(Premise::absent(Node::resource(), "", &attachment.spec.node_name)),
+        };
+        plan.writes.push(Write::delete(attachment).only_if(cause));
     }
 
     /// Creates the attachments that are missing, as far as the volume can have them.

@@ -109,13 +109,10 @@ pub(super) fn finish(caches: &Caches, volume: &PersistentVolume, place: Place) -
     let has_answered = |node: &Node| node.annotations().get(&key).is_some_and(|value| value == DELETED);
     // An answer without an order is about an earlier release of the volume, or an earlier volume of its name.
     let is_erased = |node: &Node| has_answered(node) && directory::may_erase(volume, node.name());
-    caches.related::<Node>(By::Annotation(&key)).any(|node| is_erased(node)).then(|| {
-        if volume.is_terminating() {
-            volumes::unprotect(volume)
-        } else {
-            Plan::write(Write::delete(volume).with_version(volume.resource_version()))
-        }
-    })
+    caches
+        .related::<Node>(By::Annotation(&key))
+        .any(|node| is_erased(node))
+        .then(|| if volume.is_terminating() { volumes::unprotect(volume) } else { Plan::write(Write::delete(volume)) })
 }
 
 /// Removes the requests and answers about a volume from all Nodes.

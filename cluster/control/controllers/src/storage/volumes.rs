@@ -8,7 +8,7 @@ use api::object::seconds;
 use api::volume::directory::{self, Place};
 use api::volume::{self, VOLUME_PROTECTION, claim_ref};
 use api::{ObjectExt, Timestamp};
-use client::{By, Caches, Key, Now, Plan, Row, Watch, Write};
+use client::{By, Caches, Key, Now, Plan, Premise, Row, Watch, Write};
 
 /// The controller.
 pub const ROW: Row = Row { name: "persistentvolume-reclaim-controller", watches, reconcile };
@@ -54,7 +54,10 @@ fn reconcile(caches: &Caches, key: &Key, now: Now) -> Plan {
     let [namespace, name] = [&reserved.namespace, &reserved.name].map(|text| text.as_deref().unwrap_or_default());
     let claim = caches.get::<Claim>(namespace, name).filter(|claim| claim.metadata.uid == reserved.uid);
     match claim.map(|claim| volume::named_volume(claim)) {
-        None => lag::catch_up::<Claim>(caches, &volume.metadata).unwrap_or_else(|| reclaim(caches, volume, now.wall)),
+        None => lag::catch_up::<Claim>(caches, &volume.metadata).unwrap_or_else(|| {
+            let gone = Premise::gone(Claim::resource(), namespace, name, reserved.uid.as_deref().unwrap_or_default());
+            reclaim(caches, volume, now.wall).only_if(&gone)
+        }),
         // The binding is in progress, or the cache does not show its completion yet.
         Some(None) => Plan::nothing(),
         Some(Some(name)) if name == volume.name() => enter(volume, "Bound", now.wall).unwrap_or_default(),
