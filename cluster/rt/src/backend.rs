@@ -305,7 +305,6 @@ pub trait FileSystem: Send + Sync {
     async fn rename(&self, path: &str, to: String) -> io::Result<()>;
     async fn remove_file(&self, path: &str) -> io::Result<()>;
     async fn remove_dir(&self, path: &str) -> io::Result<()>;
-    async fn remove_dir_all(&self, path: &str) -> io::Result<()>;
     async fn metadata(&self, path: &str) -> io::Result<Metadata>;
     async fn read_dir(&self, path: &str) -> io::Result<Vec<Entry>>;
     async fn space(&self, path: &str) -> io::Result<Space>;

@@ -186,15 +186,6 @@ impl Folder {
         self.change(path.as_ref(), Change::RemoveFile).await
     }
 
-    /// Removes the directory `path` with its contents, however deep.
-    ///
-    /// # Errors
-    /// `ResourceBusy` for the root directory, or if something is mounted there or below. Others of the file system. A
-    /// part may then have been removed.
-    pub async fn remove_dir_all(&self, path: impl AsRef<Path>) -> io::Result<()> {
-        self.change(path.as_ref(), Change::RemoveDirAll).await
-    }
-
     /// Removes the directory `path` with its contents, however deep, if `ownership` proves at this moment that this
     /// folder is the caller's. A missing `path` counts as removed. This is the only recursive deletion.
     ///

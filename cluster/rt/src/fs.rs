@@ -221,22 +221,12 @@ pub async fn remove_file(path: &str) -> io::Result<()> {
     file_system(path)?.remove_file(path).await
 }
 
-/// Removes the empty directory `path`.
+/// Removes the empty directory `path`. See [`Folder::remove_tree`](crate::folder::Folder::remove_tree) for others.
 ///
 /// # Errors
 /// `DirectoryNotEmpty`, `ResourceBusy` if something is mounted there, and others of the file system.
 pub async fn remove_dir(path: &str) -> io::Result<()> {
     file_system(path)?.remove_dir(path).await
-}
-
-/// Removes the directory `path` with its contents. Removes links without following them, and does not touch mounted
-/// file systems.
-///
-/// # Errors
-/// `ResourceBusy` if something is mounted there or below: unmount it first. Others of the file system. A part may then
-/// have been removed.
-pub async fn remove_dir_all(path: &str) -> io::Result<()> {
-    file_system(path)?.remove_dir_all(path).await
 }
 
 /// Returns the metadata of `path`, without following a link.

@@ -1,15 +1,13 @@
 //! The real file system.
 
 use super::folder::{Folder, chmod, pin_dir};
-use super::remove::remove_dir_all;
-use super::walk::CancelToken;
 use super::{Real, blocking};
 use crate::backend::{self, FileSystem};
 use crate::fs::{Entry, Kind, Metadata, Room, Shown, Space};
 use crate::time::Timestamp;
 use async_trait::async_trait;
 use bytes::Bytes;
-use rustix::fs::{CWD, Mode, OFlags};
+use rustix::fs::{CWD, OFlags};
 use rustix::io::Errno;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -60,15 +58,6 @@ impl FileSystem for Real {
 
     async fn remove_dir(&self, path: &str) -> io::Result<()> {
         at(path, move |path| fs::remove_dir(path)).await
-    }
-
-    async fn remove_dir_all(&self, path: &str) -> io::Result<()> {
-        let (_waiting, cancel) = CancelToken::new();
-        at(path, move |path| {
-            let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Err(Errno::BUSY.into()) };
-            remove_dir_all(rustix::fs::open(parent, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?, name, &cancel)
-        })
-        .await
     }
 
     async fn metadata(&self, path: &str) -> io::Result<Metadata> {

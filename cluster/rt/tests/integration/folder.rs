@@ -2,6 +2,7 @@
 
 use rt::folder::{Folder, Sharing};
 use rt::fs::Kind;
+use rt::ownership::Ownership;
 use rt::random::Random;
 use rt::task::block_on;
 use rustix::fs::{CWD, Mode, OFlags, RenameFlags};
@@ -31,7 +32,13 @@ impl TestDir {
         for name in ["volume", "outside/d"] {
             fs::create_dir_all(place.0.join(name)).unwrap();
         }
+        fs::write(place.0.join("owner"), "test").unwrap();
         place
+    }
+
+    fn ownership(&self) -> Ownership {
+        let path = self.0.to_str().unwrap();
+        Ownership::new(&format!("{path}/owner"), "test", &[path])
     }
 
     async fn open(&self, name: &str) -> Folder {
@@ -47,7 +54,9 @@ impl TestDir {
 
 impl Drop for TestDir {
     fn drop(&mut self) {
-        block_on(rt::fs::remove_dir_all(self.0.to_str().unwrap())).unwrap();
+        // The standard library needs a descriptor for each level of a deep tree.
+        block_on(async { self.open("").await.remove_tree("volume", &self.ownership()).await }).unwrap();
+        fs::remove_dir_all(&self.0).unwrap();
     }
 }
 
@@ -95,7 +104,7 @@ fn disturb(volume: &OwnedFd, outside: &Path, random: &mut Random) -> Option<()> 
 }
 
 /// Makes every kind of call once. Walks must succeed; the other calls may find their file gone.
-async fn call_everything(volume: &Folder, outside: &[u64], random: &mut Random) {
+async fn call_everything(volume: &Folder, ownership: &Ownership, outside: &[u64], random: &mut Random) {
     let paths = ["a", "d", "f", "l", "a/f", "d/f", "a/d", "l/f", "l/d", "a/d/f", "a/new"];
     let mut path = || paths[random.below(paths.len() as u64) as usize];
     volume.share(sharing()).await.unwrap();
@@ -121,7 +130,7 @@ async fn call_everything(volume: &Folder, outside: &[u64], random: &mut Random) 
     drop(volume.remove_file(path()).await);
     // Also keeps the tree small, since the swaps keep nesting it deeper.
     for name in [path(), "a", "d", "f", "l"] {
-        drop(volume.remove_dir_all(name).await);
+        drop(volume.remove_tree(name, ownership).await);
     }
 }
 
@@ -163,10 +172,10 @@ fn concurrent_file_swaps_cannot_escape_the_directory() {
                 let (volume, mut random) = (place.open("volume").await, Random::from_seed(!seed));
                 for _ in 0..300 {
                     left.store(DISTURBANCES, Ordering::Relaxed);
-                    call_everything(&volume, &inodes, &mut random).await;
+                    call_everything(&volume, &place.ownership(), &inodes, &mut random).await;
                 }
                 left.store(DISTURBANCES, Ordering::Relaxed);
-                place.open("").await.remove_dir_all("volume").await.unwrap();
+                place.open("").await.remove_tree("volume", &place.ownership()).await.unwrap();
             });
             drop(stop);
             assert!(process.join().unwrap() > 100, "the process hardly ran");
@@ -215,7 +224,7 @@ fn a_tree_deeper_than_any_path_is_measured_shared_and_removed() {
         volume.share(sharing()).await.unwrap();
         assert_eq!(rustix::fs::fstat(&deepest).unwrap().st_mode & 0o7777, 0o2770);
         drop(deepest);
-        place.open("").await.remove_dir_all("volume").await.unwrap();
+        place.open("").await.remove_tree("volume", &place.ownership()).await.unwrap();
     });
     assert!(!place.0.join("volume").exists());
 }
@@ -256,4 +265,41 @@ fn hard_links_count_once_as_with_du() {
     let blocks = ["", "f"].map(|name| fs::metadata(volume.join(name)).unwrap().blocks());
     let usage = block_on(async { place.open("volume").await.usage("").await.unwrap() });
     assert_eq!(usage.bytes, (blocks[0] + blocks[1]) * 512);
+}
+
+#[test]
+fn a_tree_is_removed_only_while_the_mark_names_its_owner() {
+    let place = TestDir::new();
+    let path = |name: &str| format!("{}/{name}", place.0.to_str().unwrap());
+    block_on(async {
+        let refused = [
+            ("outside", Ownership::new(&path("owner"), "other", &[&path("")])),
+            ("outside", Ownership::new(&path("owner"), "tes", &[&path("")])),
+            ("outside", Ownership::new(&path("missing"), "test", &[&path("")])),
+            ("outside", Ownership::new(&path("owner"), "test", &[&path("volume"), &path("out")])),
+            ("volume/../outside", Ownership::new(&path("owner"), "test", &[&path("volume")])),
+        ];
+        for (folder, ownership) in refused {
+            let error = place.open(folder).await.remove_tree("d", &ownership).await.unwrap_err();
+            assert!(error.kind() == ErrorKind::PermissionDenied && place.0.join("outside/d").exists(), "{error}");
+        }
+        for _ in 0..2 {
+            place.open("outside").await.remove_tree("d", &place.ownership()).await.unwrap();
+            assert!(!place.0.join("outside/d").exists());
+        }
+    });
+}
+
+#[test]
+fn a_path_resolves_as_in_the_standard_library() {
+    let place = TestDir::new();
+    symlink("outside/d", place.0.join("relative")).unwrap();
+    symlink(place.0.join("relative"), place.0.join("absolute")).unwrap();
+    symlink("loop", place.0.join("loop")).unwrap();
+    let resolve = |name: &str| block_on(rt::fs::resolve(place.0.join(name).to_str().unwrap())).map(PathBuf::from);
+    for name in ["volume/", "relative", "absolute/..", "./absolute//../../volume"] {
+        assert_eq!(resolve(name).unwrap(), place.0.join(name).canonicalize().unwrap());
+    }
+    assert_eq!(resolve("absolute/new/er").unwrap(), resolve("outside").unwrap().join("d/new/er"));
+    assert!(resolve("loop").is_err());
 }

@@ -225,7 +225,6 @@ table! {
         async fn rename(path: &str, to: String) at path -> (): EIO ENOSPC EROFS;
         async fn remove_file(path: &str) at path -> (): EIO EPERM EROFS;
         async fn remove_dir(path: &str) at path -> (): EIO EPERM EROFS;
-        async fn remove_dir_all(path: &str) at path -> (): EIO EPERM EMFILE EROFS;
         async fn metadata(path: &str) at path -> Metadata: EIO EACCES;
         async fn read_dir(path: &str) at path -> Vec<Entry>: EIO EACCES EMFILE;
         async fn space(path: &str) at path -> Space: EIO;

@@ -172,6 +172,26 @@ fn if_missing<T>(find: impl FnOnce() -> Option<T>) -> impl FnOnce(io::Error) -> 
     |error| if error.kind() == io::ErrorKind::NotFound { find().ok_or(error) } else { Err(error) }
 }
 
+impl SimDisk {
+    async fn remove_dir_all(&self, path: &str) -> io::Result<()> {
+        self.change_files(0, |files| {
+            let place = files.tree.find(path, false)?;
+            let Some(found) = place.found else {
+                return errno(ENOENT);
+            };
+            files.tree.names(found)?;
+            if place.name.is_empty() {
+                return errno(EBUSY);
+            }
+            files.tree.refuse_mounts(&place, true)?;
+            files.tree.remove(&place);
+            Ok(())
+        })
+        .await
+        .or_else(if_missing(|| self.remove_path(path)))
+    }
+}
+
 #[async_trait]
 impl FileSystem for SimDisk {
     async fn create_dir(&self, path: &str, mode: u32) -> io::Result<()> {
@@ -313,24 +333,6 @@ impl FileSystem for SimDisk {
             Ok(())
         })
         .await
-    }
-
-    async fn remove_dir_all(&self, path: &str) -> io::Result<()> {
-        self.change_files(0, |files| {
-            let place = files.tree.find(path, false)?;
-            let Some(found) = place.found else {
-                return errno(ENOENT);
-            };
-            files.tree.names(found)?;
-            if place.name.is_empty() {
-                return errno(EBUSY);
-            }
-            files.tree.refuse_mounts(&place, true)?;
-            files.tree.remove(&place);
-            Ok(())
-        })
-        .await
-        .or_else(if_missing(|| self.remove_path(path)))
     }
 
     async fn metadata(&self, path: &str) -> io::Result<Metadata> {

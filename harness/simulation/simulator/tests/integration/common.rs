@@ -6,7 +6,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::process::Command;
 use std::time::Duration;
 
+use rt::folder::Folder;
 use rt::net::{TcpListener, TcpStream};
+use rt::ownership::Ownership;
 use rt::random::{self, Random};
 use simulator::{Config, HostId, LinkConfig, Panicked, World};
 
@@ -172,4 +174,12 @@ pub fn kind<T>(result: io::Result<T>) -> Option<ErrorKind> {
 /// Returns whether `took` is `expected`, with a tolerance of half a millisecond for the executor's steps.
 pub fn about(took: Duration, expected: Duration) -> bool {
     took.abs_diff(expected) < Duration::from_micros(500)
+}
+
+/// Removes the directory `path` with its contents, as its owner.
+pub async fn remove_tree(path: &str) -> io::Result<()> {
+    let (mark, (parent, name)) = (format!("{path}~owner"), path.rsplit_once('/').expect("an absolute path"));
+    rt::fs::write(&mark, "test", 0o600).await?;
+    let removed = Folder::open(parent).await?.remove_tree(name, &Ownership::new(&mark, "test", &[parent])).await;
+    rt::fs::remove_file(&mark).await.and(removed)
 }

@@ -102,11 +102,11 @@ async fn script(base: String) -> String {
     call!(remove_dir("d"));
     call!(remove_dir("f"));
     call!(remove_dir("moved/z"));
-    call!(remove_dir_all("f"));
-    call!(remove_dir_all("no"));
+    results.note("remove_tree f", crate::common::remove_tree(&at("f")).await);
+    results.note("remove_tree no", crate::common::remove_tree(&at("no")).await);
     // The link leads to `d`, which must stay.
-    call!(remove_dir_all("x"));
-    call!(remove_dir_all("l"));
+    results.note("remove_tree x", crate::common::remove_tree(&at("x")).await);
+    results.note("remove_tree l", crate::common::remove_tree(&at("l")).await);
     content!(read("d/inside", 9));
     call!(remove_file("l"));
     results.note("read_dir", fs::read_dir(&base).await.map(names));
@@ -246,11 +246,11 @@ mod simulated {
                     Some(ErrorKind::NotADirectory)
                 );
                 let busy = Some(ErrorKind::ResourceBusy);
-                assert_eq!(kind(fs::remove_dir_all("/var/pod").await), busy);
-                assert_eq!(kind(fs::remove_dir_all("/var/pod/volume").await), busy);
+                assert_eq!(kind(crate::common::remove_tree("/var/pod").await), busy);
+                assert_eq!(kind(crate::common::remove_tree("/var/pod/volume").await), busy);
                 assert_eq!(kind(fs::rename("/var/pod/volume", "/var/x").await), busy);
                 // The mount keeps its directory when the source is removed.
-                fs::remove_dir_all("/var/data").await.unwrap();
+                crate::common::remove_tree("/var/data").await.unwrap();
                 fs::write("/var/pod/volume/late", "", 0o600).await.unwrap();
                 fs::simulate_unmount("/var/pod/volume").await.unwrap();
                 assert_eq!(kind(fs::simulate_unmount("/var/pod/volume").await), Some(ErrorKind::InvalidInput));
@@ -263,7 +263,7 @@ mod simulated {
             scene.world.power_off(scene.a);
             scene.world.power_on(scene.a);
             let removed = async {
-                fs::remove_dir_all("/var/pod").await.unwrap();
+                crate::common::remove_tree("/var/pod").await.unwrap();
                 let space = fs::space("/").await.unwrap();
                 space.bytes.total - space.bytes.free
             };

@@ -1,8 +1,9 @@
 //! Directory handles. One script must give the same results on the real and the simulated backend.
 
-use crate::common::{config, kind, with_two};
+use crate::common::{config, kind, remove_tree, with_two};
 use rt::folder::{Folder, Sharing};
 use rt::fs::{self, Kind};
+use rt::ownership::Ownership;
 use std::ffi::OsStr;
 use std::io::ErrorKind::{
     CrossesDevices, InvalidInput, IsADirectory, NotADirectory, NotFound, ResourceBusy, Unsupported,
@@ -51,8 +52,9 @@ async fn script(base: String) {
     assert_eq!(volume.write("m", "", 0o600).await.unwrap_err().raw_os_error(), Some(ELOOP));
     assert_eq!(kind(volume.chmod("m", 0o777).await), Some(Unsupported));
     assert_eq!(kind(volume.entries("up").await), Some(NotADirectory));
-    assert_eq!(kind(volume.remove_dir_all("up").await), Some(NotADirectory));
-    assert_eq!(kind(volume.remove_dir_all("").await), Some(ResourceBusy));
+    let ownership = Ownership::new(&format!("{base}/marker"), "marker", &[&base]);
+    assert_eq!(kind(volume.remove_tree("up", &ownership).await), Some(NotADirectory));
+    assert_eq!(kind(volume.remove_tree("", &ownership).await), Some(ResourceBusy));
 
     // `hold` follows only links that stay inside the directory.
     for path in ["up", "far", "m", "up/new", "..", "/"] {
@@ -79,11 +81,11 @@ async fn script(base: String) {
         assert_eq!(volume.metadata("m").await.map(|it| (it.uid, it.gid)).unwrap(), (1000, 2000));
     }
 
-    Folder::open(&base).await.unwrap().remove_dir_all("moved").await.unwrap();
+    Folder::open(&base).await.unwrap().remove_tree("moved", &ownership).await.unwrap();
     assert_eq!(kind(volume.metadata("d").await), Some(NotFound));
     let marker = fs::metadata(&format!("{base}/marker")).await.unwrap();
     assert_eq!((marker.length, marker.mode, marker.gid), (6, 0o600, own.gid));
-    fs::remove_dir_all(&base).await.unwrap();
+    remove_tree(&base).await.unwrap();
 }
 
 #[test]

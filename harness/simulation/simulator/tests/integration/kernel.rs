@@ -40,7 +40,7 @@ fn mounts_are_busy_while_they_are_used_or_hold_others() {
         mounts.unmount(inner.as_ref(), true).await.unwrap();
         mounts.unmount(top.as_ref(), false).await.unwrap();
         assert_eq!(kernel.mounted(), [""; 0]);
-        rt::fs::remove_dir_all(&top).await.unwrap();
+        crate::common::remove_tree(&top).await.unwrap();
     });
 }
 

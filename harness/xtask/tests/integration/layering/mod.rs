@@ -46,6 +46,25 @@ fn pod_writable_files_are_not_accessed_by_path() {
     }
 }
 
+/// A new owner of directories belongs in this list, and in docs/cluster/deletion.md.
+#[test]
+fn one_function_deletes_recursively_and_takes_a_proof() {
+    let product = sources::read_cluster(&root());
+    let with = |text: &str| -> Vec<&str> {
+        let has = |source: &str| source.split("#[cfg(test)]\nmod tests").next().is_some_and(|code| code.contains(text));
+        let files = product.iter().filter(|(path, source)| !path.ends_with("tests.rs") && has(source));
+        let mut paths: Vec<_> = files.map(|(path, _)| path.trim_start_matches("cluster/")).collect();
+        paths.sort_unstable();
+        paths
+    };
+    assert_eq!(with("remove_dir_all"), ["rt/src/real/folder.rs", "rt/src/real/remove.rs"]);
+    assert_eq!(with("Change::RemoveDirAll"), ["rt/src/folder.rs", "rt/src/real/folder.rs"]);
+    assert_eq!([with("\"rm\""), with("rm -r")], [[""; 0]; 2]);
+    let owners =
+        ["node/kubelet/src/folders.rs", "seaworthy/roles/src/agent/machine_check.rs", "seaworthy/src/agent/removal.rs"];
+    assert_eq!(with("Ownership::new("), owners);
+}
+
 /// The other half is `the_production_program_contains_no_simulator`.
 #[test]
 fn seeded_keys_exist_only_in_the_harness() {
