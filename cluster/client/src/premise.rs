@@ -1,8 +1,8 @@
 //! Premises: the facts about other objects on which a deletion rests.
 //!
 //! A write's own preconditions cover only the object that it changes. The reason to delete is usually in another
-//! object, which the controller knows from a cache: an owner that is gone, a node's taint, a number of replicas. A cache
-//! can be late or wrong, and a deletion cannot be undone, so the driver reads that object from the API first.
+//! object, which the controller knows from a cache: an owner that is gone, a node's taint, a number of replicas. A
+//! cache can be late or wrong, and a deletion cannot be undone, so the driver reads that object from the API first.
 //!
 //! **Invariant:** a write is sent only after the API has confirmed its premises, and a plan deletes only after the API
 //! has confirmed the object of its key (`a_stale_cache_deletes_nothing`).

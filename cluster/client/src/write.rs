@@ -158,8 +158,8 @@ impl Write {
         Self::delete_metadata(T::resource(), object.metadata())
     }
 
-    /// Deletes a workload's pod if it still has the UID, the owners and the labels of `pod`. Its status changes too often
-    /// to require its version.
+    /// Deletes a workload's pod if it still has the UID, the owners and the labels of `pod`. Its status changes too
+    /// often to require its version.
     pub fn delete_replica(pod: &Pod) -> Self {
         Self { membership: Some(Box::new(Membership::of(&pod.metadata))), ..Self::delete(pod) }
     }
@@ -211,8 +211,8 @@ impl Write {
         self
     }
 
-    /// Lets a delete apply to any version of the object. That is right if the previous write has checked and changed the
-    /// version, or if no change could save the object.
+    /// Lets a delete apply to any version of the object. That is right if the previous write has checked and changed
+    /// the version, or if no change could save the object.
     pub fn in_any_version(mut self) -> Self {
         if let Verb::Delete { resource_version, .. } = &mut self.verb {
             *resource_version = None;

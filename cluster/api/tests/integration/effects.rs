@@ -174,7 +174,7 @@ fn source(module: &str) -> String {
     let groups = cluster.read_dir().unwrap().map(|entry| entry.unwrap().path()).chain([cluster]);
     let sources = groups.map(|group| group.join(package).join("src")).find(|it| it.is_dir()).expect(package);
     let path = sources.join(module.replace("::", "/"));
-    let (mut code, mut paths) = (String::new(), vec![if path.is_dir() { path } else { path.with_extension("rs") }]);
+    let (mut code, mut paths) = (String::new(), vec![path.with_extension("rs"), path]);
     while let Some(path) = paths.pop() {
         if let Ok(entries) = path.read_dir() {
             paths

@@ -165,8 +165,8 @@ struct Running {
 }
 
 impl Running {
-    /// Stops the informer before it returns. An aborted task can still finish a step, or begin another: one event in the
-    /// empty cache of its successor would make that look complete.
+    /// Stops the informer before it returns. An aborted task can still finish a step, or begin another: one event in
+    /// the empty cache of its successor would make that look complete.
     fn stop(self) {
         *lock(&self.is_current) = false;
     }

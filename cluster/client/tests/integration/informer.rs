@@ -287,8 +287,8 @@ fn definition(version: &str) -> Value {
     })
 }
 
-/// Changes a definition, and replaces the informer of its kind when an event arrives, or after `limit` steps. Returns the
-/// number of steps, and the revision of the new cache, whose list hangs.
+/// Changes a definition, and replaces the informer of its kind when an event arrives, or after `limit` steps. Returns
+/// the number of steps, and the revision of the new cache, whose list hangs.
 async fn replace_informer(limit: usize) -> (usize, i64) {
     const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     let api = Api::start().await;

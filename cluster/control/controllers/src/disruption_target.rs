@@ -29,8 +29,8 @@ pub(crate) fn mark_disrupted(pod: &mut Pod, reason: &str, message: &str, now: Ti
     true
 }
 
-/// Creates the writes that store the status of `marked`, if there is one, and then `delete` the pod. The first one checks
-/// the pod's version, and the `cause` in its node.
+/// Creates the writes that store the status of `marked`, if there is one, and then `delete` the pod. The first one
+/// checks the pod's version, and the `cause` in its node.
 pub(crate) fn mark_and_delete(marked: Option<&Pod>, delete: Write, cause: Option<Premise>) -> Vec<Write> {
     match marked {
         Some(marked) => vec![Write::update_status(marked).only_if(cause), delete.in_any_version()],
