@@ -27,8 +27,8 @@ fn ingress(name: &str, class: &str, secret: &str) -> Value {
 }
 
 fn name_and_version(object: &Value) -> (String, i64) {
-    let text = |field| object["metadata"][field].as_str().unwrap();
-    (text("name").to_owned(), text("resourceVersion").parse().unwrap())
+    let text = |field| object["metadata"][field].as_str().expect("text");
+    (text("name").to_owned(), text("resourceVersion").parse().expect("a number"))
 }
 
 /// Returns the version of the node's list, and those of its Secrets. Each page has one.
@@ -36,10 +36,10 @@ async fn list(api: &Api) -> (String, BTreeMap<String, i64>) {
     let (mut token, mut all) = (String::new(), BTreeMap::new());
     loop {
         let page = api.send("GET", &format!("/api/v1/secrets?{TLS}&limit=1&continue={token}"), &NODE, b"").await.body;
-        all.extend(page["items"].as_array().unwrap().iter().map(name_and_version));
+        all.extend(page["items"].as_array().expect("a list").iter().map(name_and_version));
         page["metadata"]["continue"].as_str().unwrap_or_default().clone_into(&mut token);
         if token.is_empty() {
-            return (page["metadata"]["resourceVersion"].as_str().unwrap().to_owned(), all);
+            return (page["metadata"]["resourceVersion"].as_str().expect("a version").to_owned(), all);
         }
     }
 }

@@ -302,7 +302,7 @@ async fn replace_informer(limit: usize) -> (usize, i64) {
     sleep(Duration::from_secs(1)).await;
     api.fault("GET /apis/sea.example/v2", Fault::Hang);
     api.write("POST", "/apis/sea.example/v1/namespaces/default/boats", &map("a"));
-    let boats = || following.view().kinds.into_iter().find(|kind| kind.resource.kind == "Boat").unwrap();
+    let boats = || following.view().kinds.into_iter().find(|kind| kind.resource.kind == "Boat").expect("a kind");
     let mut steps = 0;
     while steps < limit && boats().objects == 0 {
         rt::task::yield_now().await;
