@@ -53,7 +53,7 @@ def refused(code, request):
 
 
 def deployment(name, replicas, image="nginx:1"):
-    container = client.V1Container(name="c", image=image, ports=[client.V1ContainerPort(container_port=80)],
+    container = client.V1Container(name="c", image=image, ports=[client.V1ContainerPort(container_port=8080)],
                                    resources=client.V1ResourceRequirements(requests={"cpu": "10m", "memory": "8Mi"}))
     template = client.V1PodTemplateSpec(metadata=client.V1ObjectMeta(labels={"app": name}),
                                         spec=client.V1PodSpec(containers=[container], termination_grace_period_seconds=1))
@@ -220,7 +220,7 @@ def generated_names(core, apps):
 
 
 def services(core, apps):
-    spec = client.V1ServiceSpec(selector={"app": "web"}, ports=[client.V1ServicePort(port=80, target_port=80)])
+    spec = client.V1ServiceSpec(selector={"app": "web"}, ports=[client.V1ServicePort(port=80, target_port=8080)])
     made = core.create_namespaced_service(NAMESPACE, client.V1Service(metadata=client.V1ObjectMeta(name="web"), spec=spec))
     assert made.spec.cluster_ip and made.spec.type == "ClusterIP"
     slices = client.DiscoveryV1Api()
