@@ -8,7 +8,8 @@
 //! kubeconfig       what kubectl needs                       store/             the store's member
 //! etcd.json        instead of store/, see `backend`         settings.json      see `cli::restart`
 //! agent.json       an agent's certificates                  nodes/NAME/        a node's state
-//! snapshots/       see `backup::schedule`
+//! snapshots/       see `backup::schedule`                   has-settings       see `cli::restart`
+//! snapshot-dir     see `backup::schedule`
 //! ```
 //!
 //! **Invariant:** a refused directory is left unchanged

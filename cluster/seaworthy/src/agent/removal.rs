@@ -24,7 +24,7 @@ const NODES: &str = "nodes";
 const CONTAINERD: &str = "containerd";
 
 /// The files of an agent, besides those of every data directory.
-const AGENT_FILES: &[&str] = &["agent.json", "machine-secret", "settings.json"];
+const AGENT_FILES: &[&str] = &["agent.json", "machine-secret", "has-settings", "settings.json"];
 /// The files in the directory of a node.
 const NODE_FILES: &[&str] = &[
     "devices.json",

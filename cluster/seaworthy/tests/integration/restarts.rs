@@ -83,6 +83,7 @@ fn a_server_without_one_of_its_files_is_the_same_or_refuses_to_start() {
     expect![[r#"
         VERSION
         encryption-keys
+        settings.json
         store/VERSION
         store/snap-.db
         store/wal-.log
@@ -102,7 +103,7 @@ fn an_agent_without_one_of_its_files_is_the_same_or_refuses_to_start() {
     let refused = lose_each_file(&mut c, "n1", "the agent runs", &[], |c| {
         until("the pod serves", || c.request("s1", "GET", &format!("{DEFAULT}/pods/kept/log"), "").0 == 200);
     });
-    assert_eq!(refused, "VERSION\nnodes/n\nnodes");
+    assert_eq!(refused, "VERSION\nnodes/n\nnodes\nsettings.json");
 }
 
 #[test]

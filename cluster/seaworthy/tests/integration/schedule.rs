@@ -102,3 +102,17 @@ fn a_small_disk_keeps_fewer_snapshots_and_never_loses_the_last() {
     assert_eq!(snapshots(&c, "disk"), before);
     c.kill("s1");
 }
+
+#[test]
+fn a_snapshot_directory_that_has_vanished_is_reported_and_not_created_again() {
+    let mut c = Cluster::new("snapshots-vanished");
+    c.found(&["s1"], "--snapshot-dir disk/snapshots");
+    until("the directory is remembered", || c.path("s1/snapshot-dir").exists());
+    fs::rename(c.path("disk"), c.path("unmounted")).unwrap();
+    c.restart("s1");
+    c.logged("s1", "had snapshots, and is gone");
+    assert!(!c.path("disk").exists());
+    fs::create_dir_all(c.path("disk/snapshots")).unwrap();
+    c.restart("s1");
+    until("there is a new snapshot", || snapshots(&c, "disk/snapshots").len() == 1);
+}

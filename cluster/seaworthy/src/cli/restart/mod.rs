@@ -24,6 +24,10 @@ use rules::Values;
 use std::io;
 
 const FILE: &str = "settings.json";
+/// An empty file that tells a lost [`FILE`] from one that was never written, as by an earlier release.
+const WITNESS: &str = "has-settings";
+/// The remedy for a [`FILE`] that cannot be used.
+const START_AFRESH: &str = "start once with all settings and --forget '*'";
 
 /// The values of a FILE or DIR that are words of their own.
 const NO_PATHS: [&str; 3] = ["", "-", "none"];
@@ -44,8 +48,10 @@ pub enum RestartError {
     Refused { dir: String, refusal: rules::Refusal },
     #[error(transparent)]
     Absent(#[from] mounts::Absent),
-    #[error("{0} is damaged: {1}; remove this file, and start with all settings")]
+    #[error("{0} is damaged: {1}; put a copy back, or remove it and {START_AFRESH}")]
     Damaged(String, serde_json::Error),
+    #[error("{0} is missing, so the settings of the last start are unknown; put it back, or {START_AFRESH}")]
+    Lost(String),
     #[error("{0}: {1}")]
     Io(String, io::Error),
 }
@@ -54,7 +60,7 @@ impl RestartError {
     /// Returns the exit code. A service manager repeats a start that a disk may yet allow.
     pub fn code(&self) -> u8 {
         match self {
-            Self::Config(_) | Self::Refused { .. } | Self::Damaged(..) => USAGE,
+            Self::Config(_) | Self::Refused { .. } | Self::Damaged(..) | Self::Lost(_) => USAGE,
             Self::Absent(_) | Self::Io(..) => FAILED,
         }
     }
@@ -101,7 +107,9 @@ impl Remembered {
         self.values.extend(known_ranges(&self.dir).await.map(range_settings).unwrap_or_default());
         let saved = async {
             let text = serde_json::to_string_pretty(&self.values)?;
-            files::replace(&Dir::open(&self.dir).await?, FILE, &text).await
+            let dir = Dir::open(&self.dir).await?;
+            files::replace(&dir, FILE, &text).await?;
+            files::replace(&dir, WITNESS, "").await
         };
         if let Err(error) = saved.await {
             tracing::warn!(%error, "cannot write {}/{FILE}; give the next start all settings", self.dir);
@@ -144,6 +152,9 @@ fn settings(purpose: Purpose, flags: &ArgMatches) -> Result<(String, Values), St
 /// process was killed before it wrote [`FILE`], or was of an earlier release.
 async fn last_settings(purpose: Purpose, dir: &str, given: &Values) -> Result<Values, RestartError> {
     let saved = read(dir, FILE).await?.map(|json| serde_json::from_slice(&json)).transpose();
+    if matches!(saved, Ok(None)) && !rules::forgotten(given).contains(&"*") && read(dir, WITNESS).await?.is_some() {
+        return Err(RestartError::Lost(format!("{dir}/{FILE}")));
+    }
     let mut last: Values =
         saved.map_err(|error| RestartError::Damaged(format!("{dir}/{FILE}"), error))?.unwrap_or_default();
     let nodes = roles::past_nodes(dir).await.map_err(|error| RestartError::Io(dir.to_owned(), error))?;

@@ -178,7 +178,7 @@ impl Change {
 /// # Errors
 /// Fails if a fixed setting differs, or if `--forget` names one that it cannot forget.
 pub fn decide(command: Purpose, given: &Values, last: &Values) -> Result<Decision, Refusal> {
-    let forgotten: Vec<&str> = given.get("forget").into_iter().flatten().flat_map(|names| names.split(',')).collect();
+    let forgotten = forgotten(given);
     let is_forgettable = |wanted: &str| {
         wanted == "*" || of(command).any(|(name, row)| name == wanted && matches!(row.rule, Rule::Kept | Rule::Free))
     };
@@ -205,6 +205,11 @@ pub fn decide(command: Purpose, given: &Values, last: &Values) -> Result<Decisio
         }
     }
     Ok(decision)
+}
+
+/// Returns the names that `--forget` is given.
+pub fn forgotten(given: &Values) -> Vec<&str> {
+    given.get("forget").into_iter().flatten().flat_map(|names| names.split(',')).collect()
 }
 
 #[cfg(test)]

@@ -27,6 +27,9 @@ pub enum BackupError {
         .bytes.div_ceil(1 << 20)
     )]
     NoRoom { dir: String, bytes: u64 },
+    /// The directory of the scheduled snapshots existed, and is gone.
+    #[error("{0} had snapshots, and is gone; mount its disk, or create the directory to continue without them")]
+    Vanished(String),
     /// The server cannot read its current state.
     #[error("cannot take a snapshot: {0}; check the cluster with `seaworthy status`")]
     Unavailable(String),

@@ -7,7 +7,7 @@
 
 use super::bucket;
 use super::error::{BackupError, at};
-use super::file::Verified;
+use super::file::{Verified, absolute};
 use super::format::{Header, fingerprint};
 use super::series::{Series, surplus};
 use super::source::Source;
@@ -16,8 +16,9 @@ use crate::pki::join::{JoinToken, Role};
 use crate::server::admin::LastSnapshot;
 use client::clock::wall;
 use cloud::aws::Bucket;
-use roles::StoreHandle;
+use roles::{StoreHandle, files};
 use rt::Live;
+use rt::disk::Dir;
 use rt::time::{Instant, sleep, timeout};
 use std::io::ErrorKind;
 use std::num::NonZeroUsize;
@@ -41,6 +42,9 @@ const GROWTH: i64 = 4;
 
 /// Time for which the first snapshot waits for the controllers, which may be turned off.
 const CONTROLLERS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The file in the data directory that names the last `--snapshot-dir` that got a snapshot.
+const USED_DIR: &str = "snapshot-dir";
 
 /// The settings of scheduled snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -144,11 +148,19 @@ impl Schedule {
             if is_default && source.shared.files.obstacle(&source.shared.keyring()).await.is_some() {
                 return Ok(());
             }
+            let data_dir = source.shared.files.data_dir();
+            if !is_default {
+                check_not_vanished(data_dir, dir).await?;
+            }
             let capture = source.capture().await?;
             let snapshot = series.add(&capture).await?;
             tracing::info!(file = snapshot.file, bytes = snapshot.bytes, "saved and verified a snapshot");
             let new = last.insert(LatestSnapshot { snapshot, token: capture.token, is_settled: false });
             series.prune(&new.snapshot, if bucket.is_some() { NonZeroUsize::MIN } else { self.retention }).await?;
+            if !is_default {
+                let remembered = async { files::replace(&Dir::open(data_dir).await?, USED_DIR, dir).await };
+                remembered.await.map_err(at(data_dir))?;
+            }
         }
         if let Some(last) = last.as_mut().filter(|last| !last.is_settled) {
             self.settle(source, bucket, &series.stem, last).await?;
@@ -178,6 +190,16 @@ impl Schedule {
         }
         source.record(&record).await.map_err(|error| BackupError::Unavailable(error.to_string()))
     }
+}
+
+/// Fails if `dir` has had snapshots and is gone, because a new one would lie on another disk than the operator thinks.
+async fn check_not_vanished(data_dir: &str, dir: &str) -> Result<(), BackupError> {
+    let used = files::peek(&format!("{data_dir}/{USED_DIR}")).await.map_err(at(data_dir))?;
+    let is_missing = rt::fs::read_dir(&absolute(dir)?).await.is_err_and(|error| error.kind() == ErrorKind::NotFound);
+    if is_missing && used.as_deref() == Some(dir.as_bytes()) {
+        return Err(BackupError::Vanished(dir.to_owned()));
+    }
+    Ok(())
 }
 
 /// A snapshot is also due if the clock was set far back, or if the current token does not decrypt the last one.
