@@ -35,7 +35,7 @@ enum Fact {
     Gone(String),
     /// The object has this UID, generation and finalizers. Its status may have changed.
     Generation(Option<String>, i64, Option<Vec<String>>),
-    /// The object has this version. For kinds without generations.
+    /// The object has this version.
     Version(Option<String>),
 }
 
@@ -61,6 +61,11 @@ impl Premise {
         Self::new(resource, namespace, name, Fact::of(object))
     }
 
+    /// Returns the premise that an object has exactly this version, or is absent if there is none.
+    pub fn at_version(resource: &Arc<Resource>, namespace: &str, name: &str, version: Option<String>) -> Self {
+        Self::new(resource, namespace, name, if version.is_some() { Fact::Version(version) } else { Fact::Absent })
+    }
+
     fn new(resource: &Arc<Resource>, namespace: &str, name: &str, fact: Fact) -> Self {
         Self { resource: Arc::clone(resource), namespace: namespace.to_owned(), name: name.to_owned(), fact }
     }
@@ -70,7 +75,8 @@ impl Premise {
         match &self.fact {
             Fact::Absent => found.is_none(),
             Fact::Gone(uid) => found.is_none_or(|found| found.uid.as_ref() != Some(uid)),
-            Fact::Generation(..) | Fact::Version(_) => found.is_some_and(|found| Fact::of(found) == self.fact),
+            Fact::Generation(..) => found.is_some_and(|found| Fact::of(found) == self.fact),
+            Fact::Version(version) => found.is_some_and(|found| found.resource_version == *version),
         }
     }
 }

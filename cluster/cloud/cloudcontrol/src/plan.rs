@@ -3,7 +3,7 @@
 use api::core::v1::ObjectReference;
 use api::{Object, ObjectExt, Resource};
 use client::plan::reference;
-use client::{Caches, Now, Write};
+use client::{Caches, Now, Premise, Write};
 use cloud::{Change, Cloud, Error};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,16 +70,7 @@ pub(crate) struct Step {
     /// Reason and message of the event if it succeeds.
     pub success: Option<(&'static str, String)>,
     /// The objects besides `regarding` that a destructive change depends on.
-    pub evidence: Vec<Evidence>,
-}
-
-/// An object as a plan saw it. The shell reads it from the API before it destroys anything.
-pub(crate) struct Evidence {
-    pub resource: &'static Arc<Resource>,
-    pub namespace: String,
-    pub name: String,
-    /// Its resource version, or `None` if it was absent.
-    pub version: Option<String>,
+    pub premises: Vec<Premise>,
 }
 
 pub(crate) enum Action {
@@ -138,7 +129,7 @@ impl Plan {
 
     fn push(&mut self, regarding: ObjectReference, failure: &'static str, action: Action) -> &mut Step {
         let index = self.steps.len();
-        self.steps.push(Step { regarding, action, failure, success: None, evidence: Vec::new() });
+        self.steps.push(Step { regarding, action, failure, success: None, premises: Vec::new() });
         &mut self.steps[index]
     }
 }
@@ -152,8 +143,7 @@ impl Step {
     /// Makes the step depend on the cached state of an object, which may be its absence.
     pub(crate) fn rests_on<T: Object>(&mut self, caches: &Caches, namespace: &str, name: &str) {
         let version = caches.get::<T>(namespace, name).map(|object| object.resource_version().to_owned());
-        let (namespace, name) = (namespace.to_owned(), name.to_owned());
-        self.evidence.push(Evidence { resource: T::resource(), namespace, name, version });
+        self.premises.push(Premise::at_version(T::resource(), namespace, name, version));
     }
 
     /// Returns a string that identifies the step across rounds.

@@ -75,7 +75,7 @@ mod tests {
     fn attempts(is_transient: bool) -> (Vec<u64>, usize) {
         let action = Action::Change(Change::DeleteVolume { volume: "vol-1".to_owned() });
         let step =
-            Step { regarding: crate::plan::cluster(), action, failure: "Failed", success: None, evidence: vec![] };
+            Step { regarding: crate::plan::cluster(), action, failure: "Failed", success: None, premises: vec![] };
         let mut retries = Retries::new(Timing::default(), Random::from_seed(1));
         let (mut times, mut warnings) = (Vec::new(), Vec::new());
         for now in (0..3600).map(Duration::from_secs) {

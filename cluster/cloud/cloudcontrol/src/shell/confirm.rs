@@ -10,10 +10,10 @@
 //! **Invariant:** a deposed leader sends no further change (`a_deposed_leader_stops_within_its_round`).
 
 use super::{MAX_PLAN_AGE, Shell};
-use crate::plan::{Action, Controller, Evidence, Plan, Step};
+use crate::plan::{Action, Controller, Plan, Step};
 use api::coordination::v1::Lease;
 use api::core::v1::ObjectReference;
-use client::Error;
+use client::{Error, Premise};
 use cloud::Change;
 use rt::task::compute;
 use rt::time::timeout;
@@ -50,12 +50,12 @@ impl Shell<'_> {
         compute(|| controller.plan(&self.following.caches(), listing, &mut plan));
         let is_same = |step: &Step| matches!(&step.action, Action::Change(planned) if planned == change);
         let Some(step) = plan.steps.into_iter().find(is_same) else { return Ok(false) };
-        for seen in step.evidence.into_iter().chain(evidence_of::<C>(step.regarding)) {
-            let version = match self.client.get_metadata(seen.resource, &seen.namespace, &seen.name).await {
+        for premise in step.premises.into_iter().chain(premise_of::<C>(step.regarding)) {
+            let found = match self.client.get_metadata(&premise.resource, &premise.namespace, &premise.name).await {
                 Err(error) if error.is_not_found() => None,
-                metadata => metadata?.resource_version,
+                metadata => Some(metadata?),
             };
-            if version != seen.version {
+            if !premise.holds(found.as_ref()) {
                 return Ok(false);
             }
         }
@@ -64,8 +64,8 @@ impl Shell<'_> {
 }
 
 /// Returns the state of a step's own object, if the controller reads its kind.
-fn evidence_of<C: Controller>(regarding: ObjectReference) -> Option<Evidence> {
+fn premise_of<C: Controller>(regarding: ObjectReference) -> Option<Premise> {
     let ObjectReference { kind, namespace, name, resource_version: version, .. } = regarding;
     let resource = C::kinds().into_iter().find(|it| kind.as_deref() == Some(&*it.kind))?;
-    Some(Evidence { resource, namespace: namespace.unwrap_or_default(), name: name?, version })
+    Some(Premise::at_version(resource, &namespace.unwrap_or_default(), &name?, version))
 }

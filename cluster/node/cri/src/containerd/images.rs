@@ -9,7 +9,6 @@ use rt::fs::{self, Kind};
 use rt::time::{Instant, sleep};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,8 +39,6 @@ const COMPRESSIONS: [(&[u8], &str); 6] = [
 /// File with the [`Imported`] archives, and its size limit. If it is lost, they are imported again.
 const RECORD: &str = "imported.json";
 const RECORD_BYTES: usize = 16 << 20;
-/// Maximum length of a chain of links to a file, as in Linux.
-const MAX_LINKS: usize = 40;
 
 /// The inode, size and modification time of a file.
 type Stamp = (u64, u64, i64);
@@ -194,16 +191,11 @@ async fn archives(paths: &[String]) -> Result<Vec<String>, StartError> {
 
 /// Returns the stamp of a file, or of the target of a link.
 async fn stamp(path: &str) -> io::Result<Stamp> {
-    let mut path = path.to_owned();
-    for _ in 0..MAX_LINKS {
-        let found = fs::metadata(&path).await?;
-        if found.kind == Kind::File {
-            return Ok((found.inode, found.length, found.mtime.unix_ns));
-        }
-        let Ok(target) = fs::read_link(&path).await else { break };
-        path = Path::new(&path).with_file_name(target).to_string_lossy().into_owned();
+    let found = fs::metadata(&fs::resolve(path).await?).await?;
+    if found.kind != Kind::File {
+        return Err(io::Error::other("it is not a regular file"));
     }
-    Err(io::Error::other("it is not a regular file"))
+    Ok((found.inode, found.length, found.mtime.unix_ns))
 }
 
 /// Returns the names in `ctr`'s lines `unpacking NAME (DIGEST)...done`.

@@ -29,8 +29,6 @@ const HOST_DIR_MODE: u32 = 0o755;
 const HOST_FILE_MODE: u32 = 0o644;
 /// Mode of the files on which single files of volumes are mounted.
 const TARGET_MODE: u32 = 0o640;
-/// Maximum length of a chain of symbolic links, as on Linux.
-const MAX_LINKS: u32 = 40;
 
 /// Sets up one volume, or updates its files. `folder` is the volume's own directory, which a hostPath does not have.
 ///
@@ -122,23 +120,11 @@ pub(super) async fn check(host_path: &HostPath) -> Result<(), String> {
 
 /// Returns the type of a path's target, through any symbolic links.
 pub(super) async fn kind(path: &str) -> io::Result<Option<Kind>> {
-    let mut path = path.trim_end_matches('/').to_owned();
-    if path.is_empty() {
-        return Ok(Some(Kind::Dir));
+    match async { fs::metadata(&fs::resolve(path).await?).await }.await {
+        Ok(found) => Ok(Some(found.kind)),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        Err(error) => Err(error),
     }
-    for _ in 0..MAX_LINKS {
-        match fs::metadata(&path).await {
-            Ok(found) if found.kind == Kind::Symlink => {
-                let target = fs::read_link(&path).await?;
-                let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
-                path = if target.starts_with('/') { target } else { format!("{parent}/{target}") };
-            }
-            Ok(found) => return Ok(Some(found.kind)),
-            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(None)
 }
 
 /// Lists the mounts at a path or below, in the order in which they were made.
