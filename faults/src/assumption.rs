@@ -133,7 +133,7 @@ impl Kind {
     /// of its action, which a record may lack.
     pub fn breaks(self, assumption: Assumption, action: Option<&FaultAction>) -> bool {
         use Assumption::*;
-        use FaultAction::{Call, ClockDrift, Disk, Hang, Loss, Partition, Slow};
+        use FaultAction::{Call, ClockDrift, Delay, Disk, Hang, Loss, Partition, Rate, Slow, SlowCpu};
         // A frozen minority has the action of another kind.
         let of_action = action.filter(|_| self.outlasts()).and_then(|it| Kind::of_store().find(|kind| kind.fits(it)));
         let row = of_action.unwrap_or(self).row();
@@ -144,6 +144,7 @@ impl Kind {
             (PeerLinks, Some(Partition { cut, .. })) => matches!(cut, Cut::Symmetric | Cut::Peers),
             // Retransmissions can silence a link that does not count as severed.
             (Heartbeats, Some(Loss { permille, .. })) => *permille > MILD_LOSS_PERMILLE,
+            (Heartbeats, Some(action @ (Delay { .. } | Rate { .. } | SlowCpu { .. }))) => !action.is_mild(0),
             (Heartbeats, Some(action @ (Call { .. } | Disk { .. } | Hang { .. } | Slow { .. }))) => {
                 action.stops_the_store()
             }

@@ -4,19 +4,16 @@ use crate::aim::{Host, Topology, clogged_links, cut_links, lagging_links, links_
 use crate::injector::Impact;
 use crate::{Component, ContainerFault, DiskFault, FaultAction, Kind, Needs, Ns, Scope, WrittenResource};
 
-/// Delay above which a link counts as severed. Two such faults, one in each direction, add up to the heartbeat timeout.
-const SEVERING_DELAY_NS: Ns = 100_000_000;
+/// The delay that makes every bound twice as long.
+pub const STRETCH_NS: Ns = 1_000_000_000;
+/// Time of a sync on a healthy disk, and of a request on a healthy processor.
+const STEP_NS: Ns = 1_000_000;
+/// The bytes for which a message waits on a link with little bandwidth: a list of small objects.
+const BURST_BYTES: u64 = 64 << 10;
 /// Packet loss above which a link counts as severed, because TCP then spends seconds in retransmissions.
 const SEVERING_LOSS_PERMILLE: u32 = 100;
-/// Bandwidth, in bytes per second, below which a link counts as severed: heartbeats behind a burst then arrive too
-/// late.
-const SEVERING_RATE: u64 = 1 << 20;
 /// Clock drift up to which the store guarantees to work.
 pub(crate) const TOLERATED_DRIFT_PERMILLE: u32 = 100;
-/// Slowdown factor at which a disk counts as unusable: a sync then takes as long as an election.
-const DISABLING_SLOWNESS: u32 = 50;
-/// Slowdown factor above which a processor counts as unusable: it then takes fewer writes than a rollout makes.
-const DISABLING_CPU_SLOWNESS: u32 = 100;
 /// Delay of each event or status up to which a component only lags.
 const LAG_NS: Ns = 1_000_000_000;
 /// Share of failing writes, in thousandths, up to which a client that retries succeeds within seconds.
@@ -24,7 +21,8 @@ const RETRIED_PERMILLE: u32 = 500;
 /// Strengths up to which a fault is within the variation of healthy machines and networks, and excludes no time.
 const HARMLESS_DELAY_NS: Ns = 10_000_000;
 const HARMLESS_LOSS_PERMILLE: u32 = 10;
-const HARMLESS_SLOWNESS: u32 = 5;
+
+const NO_HOSTS: Topology = Topology { members: 0, client_hosts: 0, nodes: 0 };
 
 /// Highest packet loss that must cause no failover.
 pub const MILD_LOSS_PERMILLE: u32 = 50;
@@ -38,7 +36,7 @@ pub const MILD_DISK_SLOWDOWN: u32 = 50;
 /// Returns the impact of a fault on the expected availability: the members that cannot be part of a serving majority,
 /// and the links between members that are unusable.
 pub fn consequences<E: Default>(what: &FaultAction, hosts: &[Host], topology: Topology) -> Impact<E> {
-    let Harm { impaired, severed } = harm(what, hosts, topology);
+    let Harm { impaired, severed, .. } = harm(what, hosts, topology);
     let disables = impaired.is_some_and(|work| work <= Work::Voting);
     Impact {
         effect: E::default(),
@@ -71,22 +69,30 @@ pub struct Harm {
     pub impaired: Option<Work>,
     /// The directed links that are unusable.
     pub severed: Vec<(Host, Host)>,
+    /// The time that it adds to a sync, a round trip or a request of its hosts. It [stretches](stretched) the bounds.
+    pub delay_ns: Ns,
+}
+
+/// Returns a bound for hosts that have this delay: each [`STRETCH_NS`] of it adds the bound once more.
+pub fn stretched(bound_ns: Ns, delay_ns: Ns) -> Ns {
+    bound_ns.saturating_add((bound_ns / 1000).saturating_mul(delay_ns / (STRETCH_NS / 1000)))
 }
 
 /// Returns the harm of a fault on these hosts, from its action and its strength.
 pub fn harm(what: &FaultAction, hosts: &[Host], topology: Topology) -> Harm {
     use FaultAction::*;
-    let impairs = |work| Harm { impaired: Some(work), severed: Vec::new() };
+    let impairs = |work| Harm { impaired: Some(work), ..Harm::default() };
     let slows = |matters: bool| if matters { impairs(Work::KeepingPace) } else { Harm::default() };
-    let severs = |severed| Harm { impaired: None, severed };
-    let isolates = || severs(links_of(hosts, topology).collect());
+    let severs = |severed| Harm { severed, ..Harm::default() };
+    let delays =
+        |delay_ns| Harm { delay_ns: if delay_ns > HARMLESS_DELAY_NS { delay_ns } else { 0 }, ..<_>::default() };
     match what {
         Partition { cut, .. } => severs(cut_links(hosts, cut, topology)),
-        Loss { permille, .. } if *permille > SEVERING_LOSS_PERMILLE => isolates(),
+        Loss { permille, .. } if *permille > SEVERING_LOSS_PERMILLE => severs(links_of(hosts, topology).collect()),
         Loss { permille, .. } => slows(*permille > HARMLESS_LOSS_PERMILLE),
-        Delay { delay_ns, jitter_ns, .. } if delay_ns + jitter_ns > SEVERING_DELAY_NS => isolates(),
-        Delay { delay_ns, jitter_ns, .. } => slows(delay_ns + jitter_ns > HARMLESS_DELAY_NS),
-        Rate { bytes_per_second, .. } if *bytes_per_second < SEVERING_RATE => isolates(),
+        Delay { delay_ns, jitter_ns, .. } => delays(2 * (delay_ns + jitter_ns)),
+        Rate { bytes_per_second, .. } => delays(BURST_BYTES * STRETCH_NS / bytes_per_second.max(&1)),
+        Disk { fault: DiskFault::Slow(times), .. } | SlowCpu { times, .. } => delays(Ns::from(*times) * STEP_NS),
         Hold { .. } => severs(links_from(hosts, topology).collect()),
         Lag { .. } => severs(lagging_links(hosts, topology).collect()),
         Clog { to, .. } => severs(clogged_links(hosts, *to, topology).collect()),
@@ -94,7 +100,6 @@ pub fn harm(what: &FaultAction, hosts: &[Host], topology: Topology) -> Harm {
         Containers { fault: ContainerFault::Hang | ContainerFault::Slow(_), .. }
         | Containers { fault: ContainerFault::Unready | ContainerFault::Flap, .. } => impairs(Work::Serving),
         ClockDrift { permille, .. } if permille.abs_diff(1000) <= TOLERATED_DRIFT_PERMILLE => Harm::default(),
-        Disk { fault: DiskFault::Slow(times), .. } if *times < DISABLING_SLOWNESS => slows(*times > HARMLESS_SLOWNESS),
         Membership { fault, .. } if !fault.keeps_down() => impairs(Work::Writing),
         // Hollow containers are tasks of their agent's process.
         Kill { .. } | Restart { .. } | Replace { .. } | Pause { .. } | Reconfigure { .. } => impairs(Work::Serving),
@@ -122,11 +127,9 @@ pub fn harm(what: &FaultAction, hosts: &[Host], topology: Topology) -> Harm {
         ClockOffset { offset_ns: ns, .. } | ClockSteps { step_ns: ns, .. } => {
             slows(ns.unsigned_abs() > HARMLESS_DELAY_NS)
         }
-        SlowCpu { times, .. } if *times > DISABLING_CPU_SLOWNESS => impairs(Work::Serving),
-        SlowCpu { times, .. } => slows(*times > HARMLESS_SLOWNESS),
         Reset { .. } | Reconnect { .. } | Fuse { .. } | Flush { .. } => slows(true),
         FailWrites { .. } | Containers { .. } | Withhold { .. } | Expire { .. } => impairs(Work::Reconciling),
-        Rate { .. } | Flood { .. } | Cloud(_) | Webhook { .. } | Neighbour(_) => Harm::default(),
+        Flood { .. } | Cloud(_) | Webhook { .. } | Neighbour(_) => Harm::default(),
     }
 }
 
@@ -167,9 +170,13 @@ impl FaultAction {
         if let Self::ClockDrift { permille, .. } = self { Some(*permille) } else { None }
     }
 
+    /// Returns [`Harm::delay_ns`].
+    pub fn delay_ns(&self) -> Ns {
+        harm(self, &[], NO_HOSTS).delay_ns
+    }
+
     pub(crate) fn stops_the_store(&self) -> bool {
-        let no_hosts = Topology { members: 0, client_hosts: 0, nodes: 0 };
-        harm(self, &[], no_hosts).impaired.is_some_and(|work| work <= Work::Voting)
+        harm(self, &[], NO_HOSTS).impaired.is_some_and(|work| work <= Work::Voting)
     }
 }
 

@@ -39,7 +39,8 @@ pub use calls::{CallEffect, FailingCall};
 pub use cloud::CloudFault;
 pub use component::{Component, Informer};
 pub use consequences::{
-    Harm, MILD_DELAY_NS, MILD_DISK_SLOWDOWN, MILD_LOSS_PERMILLE, MILD_STALL_NS, Work, consequences, harm,
+    Harm, MILD_DELAY_NS, MILD_DISK_SLOWDOWN, MILD_LOSS_PERMILLE, MILD_STALL_NS, STRETCH_NS, Work, consequences, harm,
+    stretched,
 };
 pub use draw::{Hosts, MOMENTS, Swarm, draw};
 pub use injector::{Injection, Injector};

@@ -24,6 +24,10 @@ pub const LOSS_NS: Ns = 40 * SECOND;
 /// Start of the second fault of a [pair](second_fault). Other servers have taken over from the first by then.
 const SECOND_FAULT_NS: Ns = 30 * SECOND;
 
+/// The number and the period of a fault that comes and goes. They fill the fault phase.
+const PULSES: u32 = 5;
+const PULSE_PERIOD_NS: Ns = 10 * SECOND;
+
 /// Servers of a trial with a pair of faults: a majority remains.
 pub const PAIR_SERVERS: u32 = 5;
 
@@ -57,6 +61,8 @@ pub struct Row {
     variant: &'static str,
     pub roles: &'static [Role],
     pub action: fn(Target) -> FaultAction,
+    /// The time for which the fault holds in each of [`PULSES`] periods, or 0 if it never ends.
+    pulse_ns: Ns,
     /// Faults that hit [`SICK_NODE`] while this one lasts.
     pub secondary_faults: &'static [SecondaryFault],
 }
@@ -106,12 +112,14 @@ const EVERY_SERVER: &[Role] = &[Role::Leader, Role::Follower, Role::Controllers,
 const EVERY_NODE: &[Role] = &[Role::Node, Role::Zone, Role::AllNodes];
 
 macro_rules! rows {
-    ($($kind:ident $variant:literal $roles:expr => $action:expr $(, $secondary_fault:ident)*;)*) => {
+    ($($kind:ident $variant:literal $roles:expr => $action:expr $(=> $pulse_ns:expr)?
+        $(, $secondary_fault:ident)*;)*) => {
         &[$(Row {
             kind: Kind::$kind,
             variant: $variant,
             roles: $roles,
             action: $action,
+            pulse_ns: 0 $(+ $pulse_ns)?,
             secondary_faults: &[$($secondary_fault),*],
         }),*]
     };
@@ -201,6 +209,20 @@ pub const ROWS: &[Row] = rows! {
     BadNeighbour "absurd-replicas" ALL_SERVERS => |_| FaultAction::Neighbour(Neighbour::AbsurdReplicas);
     Poison "panic" ALL_SERVERS => |_| FaultAction::Neighbour(Neighbour::PanickingObjects);
     Poison "hang" ALL_SERVERS => |_| FaultAction::Neighbour(Neighbour::HangingObjects);
+    DiskStall "0.3 s" ALL_SERVERS => |target| Disk { target, fault: DiskFault::Slow(300) };
+    DiskStall "0.7 s" ALL_SERVERS => |target| Disk { target, fault: DiskFault::Slow(700) };
+    DiskStall "2 s" ALL_SERVERS => |target| Disk { target, fault: DiskFault::Slow(2000) };
+    LinkDelay "0.15 s" ALL_SERVERS => |target| Delay { target, delay_ns: 150 * MS, jitter_ns: 0 };
+    LinkDelay "0.4 s" ALL_SERVERS => |target| Delay { target, delay_ns: 400 * MS, jitter_ns: 0 };
+    LinkDelay "0.75 s" ALL_SERVERS => |target| Delay { target, delay_ns: 750 * MS, jitter_ns: 0 };
+    LinkRate "256 KiB/s" ALL_SERVERS => |target| Rate { target, bytes_per_second: 256 << 10 };
+    LinkRate "64 KiB/s" ALL_SERVERS => |target| Rate { target, bytes_per_second: 64 << 10 };
+    LinkRate "32 KiB/s" ALL_SERVERS => |target| Rate { target, bytes_per_second: 32 << 10 };
+    CpuSlow "x300" ALL_SERVERS => |target| SlowCpu { target, times: 300 };
+    CpuSlow "x1000" ALL_SERVERS => |target| SlowCpu { target, times: 1000 };
+    Pause "1 s of 10" ALL_SERVERS => |target| Pause { target } => SECOND;
+    Pause "2 s of 10" ALL_SERVERS => |target| Pause { target } => 2 * SECOND;
+    Pause "4 s of 10" ALL_SERVERS => |target| Pause { target } => 4 * SECOND;
 };
 
 /// Clients of a flood: several times as many as a server of its case can serve.
@@ -299,9 +321,16 @@ impl MatrixCase {
                 for_ns,
                 what: action(Target::Node(SICK_NODE)),
             });
-        Schedule {
-            faults: [self.fault(0, FAULT_NS, hosts)].into_iter().chain(secondary_faults).chain([node_loss()]).collect(),
+        let mut faults = vec![self.fault(0, FAULT_NS, hosts)];
+        if self.row.pulse_ns > 0 {
+            let pulse = |index| {
+                let fault = self.fault(2 * index, FAULT_NS + Ns::from(index) * PULSE_PERIOD_NS, hosts);
+                Fault { for_ns: self.row.pulse_ns, ..fault }
+            };
+            faults = (0..PULSES).map(pulse).collect();
         }
+        faults.extend(secondary_faults.chain([node_loss()]));
+        Schedule { faults }
     }
 }
 
@@ -370,10 +399,13 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_fits_its_kind_and_only_secondary_faults_end() {
+    fn every_fault_fits_its_kind_and_only_secondary_faults_and_pulses_end() {
         let hosts = Hosts { members: 3, client_hosts: 1, nodes: 4, zones: 2 };
-        for fault in cases().flat_map(|case| case.schedule(hosts).faults) {
-            assert!(fault.kind.fits(&fault.what) && fault.outlasts() == (fault.id < 2), "{fault:?}");
+        for case in cases() {
+            for fault in case.schedule(hosts).faults {
+                let lasts = fault.id == 1 || (fault.id == 0 && case.row.pulse_ns == 0);
+                assert!(fault.kind.fits(&fault.what) && fault.outlasts() == lasts, "{fault:?}");
+            }
         }
     }
 }

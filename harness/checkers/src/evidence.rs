@@ -23,7 +23,7 @@ pub(crate) fn inspection(record: &Record) -> Option<Verdict> {
             Inspected::Node if exclusions.stays_cut_off(inspection.number) => continue,
             Inspected::Node => exclusions.able(Work::Reconciling, &[]),
         };
-        if periods.iter().any(|(_, until_ns)| *until_ns >= record.ended_ns) {
+        if periods.iter().any(|it| it.period.1 >= record.ended_ns) {
             findings.tested(1);
             findings.took(inspection.took_ns);
             describe(inspection).into_iter().for_each(|text| findings.violated(record.ended_ns, text));
@@ -71,7 +71,7 @@ fn of_role(record: &Record, role: Inspected) -> Option<Unproven> {
     let inspected = || record.inspections.iter().filter(|it| it.role == role);
     let first = inspected().next()?;
     let exclusions = Exclusions::new(record);
-    let has_majority = exclusions.able(Work::Voting, &[]).iter().any(|(_, until_ns)| *until_ns >= record.ended_ns);
+    let has_majority = exclusions.able(Work::Voting, &[]).iter().any(|it| it.period.1 >= record.ended_ns);
     let alarm = |it: &Inspection| {
         let problem = record.cluster.alarms.iter().rfind(|alarm| alarm.member == it.number)?.problems.first()?;
         inspected().all(|it| it.is_touched).then(|| format!("s{} {problem}", it.number + 1))

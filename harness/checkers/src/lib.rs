@@ -31,6 +31,7 @@ pub mod linearization;
 mod log;
 mod operations;
 mod restores;
+mod slowness;
 mod store;
 mod table;
 #[cfg(test)]

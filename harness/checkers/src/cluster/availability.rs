@@ -1,7 +1,7 @@
 //! C112 to C115, and C129: no probe fails for longer than its bound, outside [excluded time](super::exclusions).
 
 use super::World;
-use super::exclusions::{Period, gaps, longest_overlap_ns};
+use super::exclusions::{Able, Period, gaps};
 use super::facts::{NODES, PodLife, SECOND_NS, is_active, is_ready, node_is_ready, node_name};
 use super::runs::instances;
 use crate::findings::Findings;
@@ -37,7 +37,8 @@ fn check(world: &World<'_>, probe: Probe) -> Verdict {
     let bound_ns = probe.guarantee().guaranteed().bound_ns.expect("a probe has a bound") + world.record.slack_ns;
     let expected = expected(world, probe);
     let shown_ns = |ns: Ns| ns.saturating_sub(world.record.origin_ns());
-    let could_fail = |it: &&ProbeAttempt| longest_overlap_ns(&expected, (it.from_ns, Ns::MAX)) > bound_ns;
+    let could_fail =
+        |it: &&ProbeAttempt| world.exclusions.longest_counted_ns(&expected, (it.from_ns, Ns::MAX)) > bound_ns;
     findings.tested(attempts(world, probe).filter(could_fail).count() as u64);
     for (outage, error) in outages(world, probe, &expected) {
         findings.took(outage.judged_ns);
@@ -52,7 +53,8 @@ fn check(world: &World<'_>, probe: Probe) -> Verdict {
     }
     // A probe that hangs has no failed attempt to show.
     if let Some(last) = attempts(world, probe).last().filter(|_| !has_succeeded_since_faults(world.record, probe))
-        && longest_overlap_ns(&expected, (last.until_ns.max(last_fault_ns(world.record)), Ns::MAX)) > bound_ns
+        && world.exclusions.longest_counted_ns(&expected, (last.until_ns.max(last_fault_ns(world.record)), Ns::MAX))
+            > bound_ns
     {
         findings
             .violated(world.record.ended_ns, format!("{} never succeeded after the last fault began", probe.name()));
@@ -80,7 +82,7 @@ pub(crate) fn measure(world: &World<'_>) -> Vec<Availability> {
         Some(Availability {
             probe,
             outages,
-            excluded: gaps(expected.into_iter().chain([start]), world.record.ended_ns),
+            excluded: gaps(expected.iter().map(|it| it.period).chain([start]), world.record.ended_ns),
         })
     };
     Probe::ALL.into_iter().filter_map(of_probe).collect()
@@ -91,7 +93,7 @@ fn attempts<'a>(world: &World<'a>, probe: Probe) -> impl Iterator<Item = &'a Pro
 }
 
 /// Returns the outages in order of their start, each with its last error.
-fn outages<'a>(world: &World<'a>, probe: Probe, expected: &[Period]) -> Vec<(ProbeOutage, &'a str)> {
+fn outages<'a>(world: &World<'a>, probe: Probe, expected: &[Able]) -> Vec<(ProbeOutage, &'a str)> {
     let mut attempts: Vec<&ProbeAttempt> = attempts(world, probe).collect();
     attempts.sort_by_key(|attempt| (attempt.client, attempt.from_ns));
     let runs = attempts.chunk_by(|one, next| one.client == next.client && one.result.is_err());
@@ -99,7 +101,7 @@ fn outages<'a>(world: &World<'a>, probe: Probe, expected: &[Period]) -> Vec<(Pro
         let error = run.iter().rev().find_map(|attempt| attempt.result.as_ref().err())?;
         let last = run.last()?;
         let from_ns = run.first()?.from_ns;
-        let judged_ns = longest_overlap_ns(expected, (from_ns, last.until_ns));
+        let judged_ns = world.exclusions.longest_counted_ns(expected, (from_ns, last.until_ns));
         Some((
             ProbeOutage { from_ns, until_ns: last.until_ns, judged_ns, is_open: last.result.is_err() },
             error.as_str(),
@@ -111,10 +113,10 @@ fn outages<'a>(world: &World<'a>, probe: Probe, expected: &[Period]) -> Vec<(Pro
 }
 
 /// Returns the periods in which a probe has to succeed.
-fn expected(world: &World<'_>, probe: Probe) -> Vec<Period> {
+fn expected(world: &World<'_>, probe: Probe) -> Vec<Able> {
     let exclusions = &world.exclusions;
     let nodes = (0..world.cluster.nodes).map(Host::Node);
-    let periods: BTreeSet<Period> = match probe {
+    let periods: BTreeSet<Able> = match probe {
         Probe::Write => exclusions.able(Work::Writing, &[]).into_iter().collect(),
         Probe::Watch => exclusions.able(Work::Watching, &[]).into_iter().collect(),
         Probe::Pod | Probe::Bystander => {
@@ -122,8 +124,7 @@ fn expected(world: &World<'_>, probe: Probe) -> Vec<Period> {
             let stuck = record.injections.iter().filter(|it| record.breaks(it, &Guarantee::C114.assumed(Sandboxes)));
             let others = gaps(stuck.map(|it| (it.from_ns, it.until_ns)), record.ended_ns);
             let able = nodes.flat_map(|node| exclusions.able(Work::Reconciling, &[node]));
-            let overlaps = able.flat_map(|able| others.iter().map(move |it| (it.0.max(able.0), it.1.min(able.1))));
-            overlaps.filter(|(from_ns, until_ns)| from_ns < until_ns).collect()
+            able.flat_map(|able| others.iter().filter_map(move |it| able.within(*it))).collect()
         }
         Probe::Call => {
             let served = served(world);
@@ -131,7 +132,8 @@ fn expected(world: &World<'_>, probe: Probe) -> Vec<Period> {
             let steady =
                 nodes.filter(|_| served.is_empty()).flat_map(|node| exclusions.steady(&[node, Host::Client(0)]));
             let settled = steady.chain([(world.quiet_ns, world.record.ended_ns)]).map(|it| (it.0 + CONVERGE_NS, it.1));
-            settled.filter(|(from_ns, until_ns)| from_ns < until_ns).chain(served.iter().copied()).collect()
+            let settled = settled.filter(|(from_ns, until_ns)| from_ns < until_ns);
+            settled.map(|period| Able { period, hosts: Vec::new() }).chain(served.iter().cloned()).collect()
         }
     };
     periods.into_iter().collect()
@@ -139,7 +141,7 @@ fn expected(world: &World<'_>, probe: Probe) -> Vec<Period> {
 
 /// Returns the periods from a pod's response to a call for as long as its container runs, the caller can reach it, and
 /// it is neither deleted nor [withdrawn].
-fn served(world: &World<'_>) -> Vec<Period> {
+fn served(world: &World<'_>) -> Vec<Able> {
     let mut responses: BTreeMap<&str, Vec<Ns>> = BTreeMap::new();
     for attempt in attempts(world, Probe::Call) {
         attempt.result.iter().for_each(|uid| responses.entry(uid).or_default().push(attempt.from_ns));
@@ -150,10 +152,11 @@ fn served(world: &World<'_>) -> Vec<Period> {
         let withdrawn = withdrawn(world, life);
         let containers = life.born().pod.spec.iter().flat_map(|spec| &spec.containers);
         for run in containers.flat_map(|container| instances(&world.runs, life.uid, &container.name)) {
-            for (from_ns, until_ns) in world.exclusions.reachable(0, run.container.node) {
-                let times = from_ns.max(run.from_ns)..until_ns.min(run.until_ns).min(deleted_ns);
+            for able in world.exclusions.reachable(0, run.container.node) {
+                let times = able.period.0.max(run.from_ns)..able.period.1.min(run.until_ns).min(deleted_ns);
                 let Some(first_ns) = responses.iter().find(|at_ns| times.contains(at_ns)) else { continue };
-                periods.extend(gaps(withdrawn.iter().copied().chain([(0, *first_ns)]), times.end));
+                let serving = gaps(withdrawn.iter().copied().chain([(0, *first_ns)]), times.end);
+                periods.extend(serving.into_iter().filter_map(|period| able.within(period)));
             }
         }
     }
@@ -164,7 +167,7 @@ fn served(world: &World<'_>) -> Vec<Period> {
 /// its node was faulty and not ready, and another node was ready.
 fn withdrawn(world: &World<'_>, life: &PodLife<'_>) -> Vec<Period> {
     let Some(node) = world.node_of(life.last().pod) else { return Vec::new() };
-    let healthy = world.exclusions.able(Work::Reconciling, &[Host::Node(node)]);
+    let healthy = world.exclusions.at_speed(Work::Reconciling, &[Host::Node(node)]);
     let is_node_ready = |node, at_ns| {
         let stored = world.timeline.at_time(&format!("{NODES}{}", node_name(node)), at_ns);
         stored.and_then(|it| it.node()).is_some_and(node_is_ready)
@@ -188,7 +191,7 @@ fn withdrawn(world: &World<'_>, life: &PodLife<'_>) -> Vec<Period> {
 mod tests {
     use super::*;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
-    use faults::{CallEffect, FailingCall, FaultAction, Kind, Target};
+    use faults::{CallEffect, DiskFault, FailingCall, FaultAction, Kind, Target};
     use serde_json::json;
     use std::ops::Range;
 
@@ -300,6 +303,18 @@ mod tests {
     fn one_clients_outage_is_bounded_although_others_succeed() {
         assert_eq!(failing(Probe::Write, &(10..30)).read(writes).violations, []);
         failing(Probe::Write, &(10..31)).flags(writes, "from 10 s to 31 s, 21 s of which count: refused");
+    }
+
+    #[test]
+    fn slow_disks_exclude_no_time_and_stretch_the_bound_only_if_a_majority_has_them() {
+        let is_flagged = |members: &[u32], until_s| {
+            let mut history = failing(Probe::Write, &(10..until_s));
+            let slow = FaultAction::Disk { target: Target::Members(members.into()), fault: DiskFault::Slow(700) };
+            history.injects(Kind::DiskStall, slow, 5, 600).members = members.to_vec();
+            assert_eq!(history.read(measure)[0].excluded, [(0, 2 * SECOND_NS)]);
+            !history.read(writes).violations.is_empty()
+        };
+        assert_eq!([is_flagged(&[0, 1], 43), is_flagged(&[0, 1], 45), is_flagged(&[0], 31)], [false, true, true]);
     }
 
     #[test]

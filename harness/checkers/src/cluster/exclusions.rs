@@ -5,9 +5,12 @@
 //! injected faults, with their strength ── faults::harm ──▶ impaired hosts, severed links ──▶ periods that count
 //! ```
 //!
+//! A slow host is healthy, and its [slowness](crate::slowness) stretches the bounds.
+//!
 //! The rule reads no status, Lease or log, so the product cannot exclude time itself.
 
 use super::facts::SECOND_NS;
+use crate::slowness::{Slowness, hosts};
 use crate::store::timeline::majorities;
 use faults::aim::{Host, Topology};
 use faults::{Harm, Ns, Work};
@@ -19,14 +22,29 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The start and the end of a period.
 pub(crate) type Period = (Ns, Ns);
 
+/// A period in which some hosts could do a piece of work together.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Able {
+    pub(crate) period: Period,
+    pub(crate) hosts: Vec<Host>,
+}
+
+impl Able {
+    /// Returns its part within a period, if it has one.
+    pub(crate) fn within(&self, period: Period) -> Option<Self> {
+        Some(Self { period: overlap(self.period, period)?, hosts: self.hosts.clone() })
+    }
+}
+
 /// The harm that a trial's hosts have suffered.
 pub(crate) struct Exclusions {
     impairments: Vec<Impairment>,
+    slowness: Slowness,
     /// Each minimal majority of the servers, with the periods in which it was no quorum.
     majorities: Vec<(Vec<Host>, Vec<Period>)>,
     ended_ns: Ns,
-    /// The results of [`Self::steady`] by node, because checkers ask for each container.
-    steady: RefCell<BTreeMap<Option<u32>, Vec<Period>>>,
+    /// The results of [`Self::calm`] by node, because checkers ask for each container.
+    calm: RefCell<BTreeMap<Option<u32>, Vec<Period>>>,
 }
 
 struct Impairment {
@@ -44,7 +62,7 @@ impl Exclusions {
         for injection in record.injections.iter().filter(|injection| harms(record, injection)) {
             let backoff_ns = record.cluster.vantage.backoff_ns().max(pull_backoff_ns(record, injection));
             let period = (injection.from_ns, injection.until_ns + backoff_ns);
-            let Harm { impaired, severed } = harm(record, injection);
+            let Harm { impaired, severed, .. } = harm(record, injection);
             impairments.push(Impairment {
                 period,
                 hosts: hosts(injection),
@@ -59,42 +77,77 @@ impl Exclusions {
         // The history before a restore is incomplete.
         impairments.extend(record.membership.restores.last().map(|restore| down((0, restore.at_ns), servers())));
         impairments.extend(absences(record).map(|(node, period)| down(period, vec![Host::Node(node)])));
-        Self { impairments, majorities: quorums(record), ended_ns: record.ended_ns, steady: RefCell::default() }
+        let (slowness, majorities) = (Slowness::new(record), quorums(record));
+        Self { impairments, slowness, majorities, ended_ns: record.ended_ns, calm: RefCell::default() }
     }
 
     /// Returns the periods throughout which one and the same majority could do `work` together with `others`. Those of
     /// different majorities overlap.
-    pub(crate) fn able(&self, work: Work, others: &[Host]) -> Vec<Period> {
+    pub(crate) fn able(&self, work: Work, others: &[Host]) -> Vec<Able> {
         let of_majority = |(majority, outvoted): &(Vec<Host>, Vec<Period>)| {
-            gaps(self.harmed(work, &[majority, others].concat()).chain(outvoted.iter().copied()), self.ended_ns)
+            self.together(work, &[majority, others].concat(), outvoted)
         };
         self.majorities.iter().flat_map(of_majority).collect()
     }
 
     /// Returns the periods in which a client could call the containers of a node, which takes no server.
-    pub(crate) fn reachable(&self, client: u32, node: u32) -> Vec<Period> {
-        gaps(self.harmed(Work::Serving, &[Host::Client(client), Host::Node(node)]), self.ended_ns)
+    pub(crate) fn reachable(&self, client: u32, node: u32) -> Vec<Able> {
+        self.together(Work::Serving, &[Host::Client(client), Host::Node(node)], &[])
     }
 
-    /// Returns the periods in which the servers could keep pace together with `others`, split wherever another server
-    /// is harmed. This is for bounds that leave room for only one takeover.
-    pub(crate) fn steady(&self, others: &[Host]) -> Vec<Period> {
+    fn together(&self, work: Work, hosts: &[Host], excluded: &[Period]) -> Vec<Able> {
+        let periods = gaps(self.harmed(work, hosts).chain(excluded.iter().copied()), self.ended_ns);
+        periods.into_iter().map(|period| Able { period, hosts: hosts.to_vec() }).collect()
+    }
+
+    /// Returns the most time that the part of a period within an interval counts for.
+    pub(crate) fn longest_counted_ns(&self, able: &[Able], within: Period) -> Ns {
+        let counted_ns = |it: &Able| Some(self.slowness.counted_ns(&it.hosts, overlap(it.period, within)?));
+        able.iter().filter_map(counted_ns).max().unwrap_or(0)
+    }
+
+    /// Returns the periods in which the servers could keep pace together with `others`, if only slowly, split wherever
+    /// another server is harmed. This is for bounds that leave room for only one takeover.
+    fn calm(&self, others: &[Host]) -> Vec<Period> {
         let of_servers = self.impairments.iter().filter(|it| it.hosts.iter().any(|host| host.member().is_some()));
         let starts = of_servers.map(|it| (it.period.0, it.period.0));
-        let excluded = gaps(self.able(Work::KeepingPace, others), self.ended_ns);
+        let excluded = gaps(self.able(Work::KeepingPace, others).into_iter().map(|it| it.period), self.ended_ns);
         gaps(excluded.into_iter().chain(starts), self.ended_ns)
     }
 
-    /// Returns the longest [steady](Self::steady) time in an interval, for a node or for the servers alone.
-    pub(crate) fn longest_calm_ns(&self, node: Option<u32>, from_ns: Ns, until_ns: Ns) -> Ns {
-        let mut known = self.steady.borrow_mut();
-        let periods = known.entry(node).or_insert_with(|| self.steady(node.map(Host::Node).as_slice()));
-        longest_overlap_ns(periods, (from_ns, until_ns))
+    /// Returns the [calm](Self::calm) periods without the time in which the hosts are slow.
+    pub(crate) fn steady(&self, others: &[Host]) -> Vec<Period> {
+        let starts = self.calm(others).into_iter().map(|(from_ns, _)| (from_ns, from_ns));
+        gaps(starts.chain(self.behind(others)), self.ended_ns)
     }
 
-    /// Returns the time within a period for which the servers alone could not keep pace.
+    /// Returns the most time that a [calm](Self::calm) period in an interval counts for, for a node or for the servers
+    /// alone.
+    pub(crate) fn longest_calm_ns(&self, node: Option<u32>, from_ns: Ns, until_ns: Ns) -> Ns {
+        let others = node.map(Host::Node);
+        let mut known = self.calm.borrow_mut();
+        let periods = known.entry(node).or_insert_with(|| self.calm(others.as_slice()));
+        // Any server may have a role, and keeps it unless it is much slower than another.
+        let servers = self.majorities.iter().flat_map(|(majority, _)| majority.iter().copied());
+        let hosts = Vec::from_iter(BTreeSet::from_iter(servers.chain(others)));
+        let counted_ns = |it: &Period| Some(self.slowness.counted_ns(&hosts, overlap(*it, (from_ns, until_ns))?));
+        periods.iter().filter_map(counted_ns).max().unwrap_or(0)
+    }
+
+    /// Returns the time within a period for which the servers alone could not work at their usual speed.
     pub(crate) fn excluded_ns(&self, within: Period) -> Ns {
-        gaps(self.able(Work::KeepingPace, &[]), self.ended_ns).iter().map(|it| overlap_ns(*it, within)).sum()
+        self.behind(&[]).iter().map(|it| overlap_ns(*it, within)).sum()
+    }
+
+    /// Returns the periods in which no majority could keep pace at its usual speed together with `others`.
+    fn behind(&self, others: &[Host]) -> Vec<Period> {
+        gaps(self.at_speed(Work::KeepingPace, others), self.ended_ns)
+    }
+
+    /// Returns the periods of [`Self::able`] without the time in which the hosts are slow.
+    pub(crate) fn at_speed(&self, work: Work, others: &[Host]) -> Vec<Period> {
+        let unslowed = |Able { period, hosts }| gaps(self.slowness.periods(&hosts).chain([(0, period.0)]), period.1);
+        self.able(work, others).into_iter().flat_map(unslowed).collect()
     }
 
     /// Returns whether a node is still cut off from a part of every majority at the end.
@@ -136,7 +189,7 @@ pub(crate) fn harm(record: &Record, injection: &Injection) -> Harm {
     let config = &record.config;
     let nodes = config.cluster.as_ref().map_or(0, |cluster| cluster.nodes);
     let topology = Topology { members: config.members, client_hosts: config.client_hosts, nodes };
-    let unknown = || Harm { impaired: Some(Work::Serving), severed: Vec::new() };
+    let unknown = || Harm { impaired: Some(Work::Serving), ..Harm::default() };
     record.action(injection).map_or_else(unknown, |what| faults::harm(what, &hosts(injection), topology))
 }
 
@@ -148,12 +201,6 @@ fn pull_backoff_ns(record: &Record, injection: &Injection) -> Ns {
     let outage_s = (injection.until_ns - injection.from_ns) / SECOND_NS;
     let reached = BACKOFFS_S.iter().rfind(|(from_s, _)| outage_s >= *from_s);
     reached.filter(|_| record.breaks(injection, &[Assumption::Registry])).map_or(0, |(_, wait_s)| wait_s * SECOND_NS)
-}
-
-fn hosts(injection: &Injection) -> Vec<Host> {
-    let members = injection.members.iter().copied().map(Host::Member);
-    let clients = injection.clients.iter().copied().map(Host::Client);
-    members.chain(clients).chain(injection.nodes.iter().copied().map(Host::Node)).collect()
 }
 
 /// Returns the periods in which the harness ran no agent on a node.
@@ -210,8 +257,13 @@ pub(crate) fn longest_overlap_ns(periods: &[Period], within: Period) -> Ns {
     periods.iter().map(|period| overlap_ns(*period, within)).max().unwrap_or(0)
 }
 
+/// Returns the time that two periods share, if there is any.
+fn overlap(one: Period, other: Period) -> Option<Period> {
+    Some((one.0.max(other.0), one.1.min(other.1))).filter(|(from_ns, until_ns)| from_ns < until_ns)
+}
+
 fn overlap_ns(one: Period, other: Period) -> Ns {
-    one.1.min(other.1).saturating_sub(one.0.max(other.0))
+    overlap(one, other).map_or(0, |(from_ns, until_ns)| until_ns - from_ns)
 }
 
 #[cfg(test)]
@@ -224,7 +276,8 @@ mod tests {
     fn excluded(members: &[u32], action: impl Fn(Target) -> FaultAction, work: Work) -> Vec<Period> {
         let mut history = ClusterHistoryBuilder::new();
         history.injects(Kind::Kill, action(Target::Members(members.to_vec())), 10, 50).members = members.to_vec();
-        let excluded = gaps(Exclusions::new(&history.record).able(work, &[]), history.record.ended_ns);
+        let excluded =
+            gaps(Exclusions::new(&history.record).able(work, &[]).iter().map(|it| it.period), history.record.ended_ns);
         excluded.iter().map(|(from_ns, until_ns)| (from_ns / SECOND_NS, until_ns / SECOND_NS)).collect()
     }
 
@@ -252,8 +305,7 @@ mod tests {
     #[test]
     fn a_fault_excuses_only_what_its_strength_can_stop() {
         let delay = |delay_ns| move |target| FaultAction::Delay { target, delay_ns, jitter_ns: 0 };
-        assert_eq!(excluded(&[0, 1, 2], delay(1), Work::KeepingPace), []);
-        assert_eq!(excluded(&[0, 1, 2], delay(50_000_000), Work::KeepingPace), [(10, 50)]);
+        assert_eq!(excluded(&[0, 1, 2], delay(5 * SECOND_NS), Work::KeepingPace), []);
         let hang = |target| FaultAction::Hang { target, component: Component::ApiNews };
         assert_eq!(excluded(&[0, 1, 2], hang, Work::Writing), []);
         assert_eq!(excluded(&[0, 1, 2], hang, Work::Watching), [(10, 50)]);

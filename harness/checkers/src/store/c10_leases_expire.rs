@@ -4,12 +4,15 @@
 use super::leases::{Lease, seconds_ns};
 use crate::History;
 use crate::findings::Findings;
+use crate::slowness::Slowness;
 use faults::Ns;
+use faults::aim::Host;
 use record::bounds::CHECKPOINT_NS;
 use record::{Guarantee, Operation, PROGRESS_NS, Record, Verdict};
 
 pub(crate) fn check(h: &History<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C10);
+    let (slowness, members) = (Slowness::new(h.record), Vec::from_iter((0..h.record.config.members).map(Host::Member)));
     for (id, lease) in &h.leases {
         let Some((seen_ns, ttl_s)) = lease.seen else {
             continue;
@@ -26,7 +29,7 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
             + ttl_ns / 10
             + h.timeline.leaderless_ns(from_ns, until_ns)
             + CHECKPOINT_NS * h.timeline.leader_changes(from_ns, until_ns);
-        let late_ns = until_ns.saturating_sub(from_ns).saturating_sub(due_ns);
+        let late_ns = slowness.counted_ns(&members, (from_ns.saturating_add(due_ns).min(until_ns), until_ns));
         if lease.gone_ns.is_none() && late_ns <= PROGRESS_NS {
             continue;
         }

@@ -7,7 +7,9 @@
 use super::timeline::{WorkingMajority, shown};
 use crate::History;
 use crate::findings::Findings;
+use crate::slowness::Slowness;
 use faults::Ns;
+use faults::aim::Host;
 use record::{ELECTION_NS, Guarantee, Observation, PROGRESS_NS, Record, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +30,9 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
     // Keyed by the end of the gap. Several majorities see the same gap, and the one that was able to work for longest
     // sees most of it.
     let mut gaps: BTreeMap<Ns, WorkingMajority> = BTreeMap::new();
+    let slowness = Slowness::new(h.record);
     for stretch in h.timeline.stretches() {
+        let members = Vec::from_iter((0..u32::BITS).filter(|it| stretch.majority & (1 << it) != 0).map(Host::Member));
         let stretch = WorkingMajority {
             from_ns: stretch.from_ns.max(begin_ns),
             until_ns: stretch.until_ns.min(end_ns),
@@ -40,8 +44,9 @@ pub(crate) fn check(h: &History<'_>) -> Verdict {
         let last_window = (stretch.until_ns / STEP_NS).checked_sub(PROGRESS_NS / STEP_NS);
         windows.extend(stretch.from_ns.div_ceil(STEP_NS)..last_window.map_or(0, |last| last + 1));
         for gap in gaps_of(stretch, &commits) {
-            findings.took(gap.until_ns - gap.from_ns);
-            if gap.until_ns - gap.from_ns > PROGRESS_NS {
+            let counted_ns = slowness.counted_ns(&members, (gap.from_ns, gap.until_ns));
+            findings.took(counted_ns);
+            if counted_ns > PROGRESS_NS {
                 let longest = gaps.entry(gap.until_ns).or_insert(gap);
                 if gap.from_ns < longest.from_ns {
                     *longest = gap;

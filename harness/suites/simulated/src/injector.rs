@@ -42,6 +42,17 @@ pub(crate) struct HostStates<'a> {
 }
 
 impl Injector {
+    /// Returns the least delay that every majority of the servers has.
+    pub(crate) fn delay_of_majority_ns(&self, members: u32) -> Ns {
+        let of_member = |member| {
+            let faults = self.faults.active().values().filter(|it| it.hosts.contains(&Host::Member(member)));
+            faults.map(|it| it.fault.what.delay_ns()).sum()
+        };
+        let mut delays: Vec<Ns> = (0..members).map(of_member).collect();
+        delays.sort_unstable();
+        delays.get(delays.len() / 2).copied().unwrap_or(0)
+    }
+
     /// Takes over the faults of a schedule, as [`faults::Injector::new`] does.
     pub(crate) fn new(schedule: &Schedule, topology: Topology, faults_ns: Ns) -> Self {
         Self { faults: faults::Injector::new(schedule, topology, faults_ns), topology, is: Wanted::default() }

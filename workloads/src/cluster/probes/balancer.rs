@@ -22,7 +22,7 @@ pub(super) struct Balancer(Vec<Server>);
 
 pub(super) struct Server {
     pub(super) address: String,
-    pub(super) api: Client,
+    api: Client,
     config: ClientConfig,
     /// The result of the last check; `None` without a response.
     is_ready: Live<Option<bool>>,
@@ -32,8 +32,7 @@ impl Balancer {
     pub(super) fn new(config: &ClientConfig) -> Self {
         let server = |address: &String| {
             let config = ClientConfig { endpoints: vec![address.clone()], ..config.clone() };
-            let api = Client::new(config.clone()).with_limits(REQUEST_TIMEOUT, 1);
-            Server { address: address.clone(), api, config, is_ready: Live::default() }
+            Server { address: address.clone(), api: Client::new(config.clone()), config, is_ready: Live::default() }
         };
         Self(config.endpoints.iter().map(server).collect())
     }
@@ -56,9 +55,13 @@ impl Server {
         self.is_ready.get() == Some(true)
     }
 
+    pub(super) fn api(&self, probing: &Probing) -> Client {
+        self.api.with_limits(probing.stretched(REQUEST_TIMEOUT), 1)
+    }
+
     async fn check(&self, probing: &Probing) {
-        let api = self.api.with_limits(CHECK_TIMEOUT, 1);
         loop {
+            let api = self.api.with_limits(probing.stretched(CHECK_TIMEOUT), 1);
             let response = api.request(Method::GET, "/readyz", JSON, <_>::default()).await;
             self.is_ready.set(response.ok().map(|it| it.code == 200));
             rt::time::sleep(if is_calm(probing) { CALM_CHECK_INTERVAL } else { CHECK_INTERVAL }).await;

@@ -49,6 +49,15 @@ pub struct Probing {
     pub phases: Live<Phases>,
     /// The keys of further taints that the probes' pods tolerate.
     pub tolerated: Vec<String>,
+    /// The delay that faults give a majority of the servers.
+    pub delay_ns: Live<Ns>,
+}
+
+impl Probing {
+    /// Returns a timeout that is stretched as the bounds are. Otherwise no attempt could succeed on slow servers.
+    fn stretched(&self, timeout: Duration) -> Duration {
+        Duration::from_nanos(faults::stretched(timeout.as_nanos() as Ns, self.delay_ns.get()))
+    }
 }
 
 /// The times of a trial. With an application, they are known only once it is ready, and once it has healed.
@@ -87,7 +96,7 @@ impl std::ops::Deref for Probing {
 
 impl From<Setting> for Probing {
     fn from(setting: Setting) -> Self {
-        Self { phases: Live::new(Phases::of(&setting.config)), tolerated: Vec::new(), setting }
+        Self { phases: Live::new(Phases::of(&setting.config)), tolerated: Vec::new(), delay_ns: Live::new(0), setting }
     }
 }
 

@@ -63,7 +63,7 @@ pub(super) async fn scale(probing: &Probing, balancer: &Balancer) {
 
 async fn are_nodes_ready(probing: &Probing, balancer: &Balancer) -> bool {
     let Ok(server) = balancer.pick(0) else { return false };
-    let Ok(nodes) = server.api.list::<Node>("", &ListOptions::default()).await else { return false };
+    let Ok(nodes) = server.api(probing).list::<Node>("", &ListOptions::default()).await else { return false };
     let accepts_pods =
         |it: &&Node| api::is_node_ready(it) && it.spec.iter().flat_map(|it| &it.taints).all(Vec::is_empty);
     nodes.items.iter().filter(accepts_pods).count() >= probing.cluster.nodes.min(MAX_CALLED) as usize
@@ -106,7 +106,7 @@ impl Scaler<'_> {
 
     fn api(&mut self) -> Result<Client, String> {
         self.turn = (self.turn + 1) % self.probing.config.members;
-        self.balancer.pick(self.turn).map(|server| server.api.clone())
+        self.balancer.pick(self.turn).map(|server| server.api(self.probing))
     }
 
     /// Sets the size, and returns whether that succeeded. Creates the objects at first, and after a restore.

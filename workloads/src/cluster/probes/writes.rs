@@ -54,7 +54,7 @@ pub(super) async fn write_and_watch(probing: &Probing, balancer: &Balancer, clie
             let from_ns = probing.recorder.now_ns();
             let written = async {
                 let server = balancer.pick(client)?;
-                let revision = server.forward(write(&server.api, &name, from_ns)).await?;
+                let revision = server.forward(write(&server.api(probing), &name, from_ns)).await?;
                 Ok((&server.address, revision.map_err(|error| format!("{}: {error}", server.address))?))
             };
             let written: Result<(&String, i64), String> = written.await;
@@ -66,7 +66,7 @@ pub(super) async fn write_and_watch(probing: &Probing, balancer: &Balancer, clie
             sleep(writes.pause(INTERVAL).min(watches.pause(INTERVAL))).await;
         }
     };
-    join(writing, watch(balancer, client, &name, &watched)).await;
+    join(writing, watch(probing, balancer, client, &name, &watched)).await;
 }
 
 /// Writes the ConfigMap, and returns its version. A restore may have removed it, and its namespace.
@@ -96,7 +96,7 @@ async fn delivery(probing: &Probing, watched: &Live<Watched>, revision: i64) -> 
         }
     };
     let written_ns = probing.recorder.now_ns();
-    let is_late = timeout(DELIVERY_TIMEOUT, delivered).await.is_err();
+    let is_late = timeout(probing.stretched(DELIVERY_TIMEOUT), delivered).await.is_err();
     let state = watched.get();
     if is_late {
         watched.set(Watched { missed: revision, missed_ns: Some(written_ns), ..state.clone() });
@@ -121,7 +121,7 @@ async fn reset(server: &Server, watched: &Live<Watched>) {
 }
 
 /// Watches the ConfigMap forever, and resumes from the last version whenever a watch ends.
-async fn watch(balancer: &Balancer, client: u32, name: &str, watched: &Live<Watched>) {
+async fn watch(probing: &Probing, balancer: &Balancer, client: u32, name: &str, watched: &Live<Watched>) {
     let mut options = WatchOptions {
         field_selector: format!("metadata.name={name}"),
         timeout_s: WATCH_SECONDS,
@@ -133,7 +133,7 @@ async fn watch(balancer: &Balancer, client: u32, name: &str, watched: &Live<Watc
         let Ok(server) = balancer.pick(client) else { continue };
         watched.set(Watched { server: server.address.clone(), ..watched.get() });
         let follow = async {
-            let mut events = server.api.watch::<ConfigMap>(PROBE_NAMESPACE, &options).await?;
+            let mut events = server.api(probing).watch::<ConfigMap>(PROBE_NAMESPACE, &options).await?;
             while let Either::Left((Some(event), _)) = select(pin!(events.next()), pin!(reset(server, watched))).await {
                 if let WatchEvent::Added(map) | WatchEvent::Modified(map) = event? {
                     map.resource_version().clone_into(&mut options.resource_version);

@@ -335,7 +335,7 @@ fn availability_is_judged_by_what_faults_take_away() {
     assert_eq!(on(&partition(Target::Client(0), Cut::Symmetric)), Impact::default());
     assert_eq!(on(&FaultAction::Loss { target: Target::Leader, permille: 50 }), Impact::default());
     let rate = |bytes_per_second| FaultAction::Rate { target: Target::Leader, bytes_per_second };
-    assert_eq!([rate(1 << 19), rate(1 << 20)].map(|what| on(&what).severed.len()), [4, 0]);
+    assert_eq!(on(&rate(1 << 17)), Impact::default());
     assert_eq!(on(&FaultAction::Hold { target: Target::Leader }).severed, [(0, 1), (0, 2)]);
     assert_eq!(on(&FaultAction::Lag { target: Target::Leader }).severed, [(1, 0), (2, 0)]);
     assert_eq!(on(&FaultAction::Clog { target: Target::Leader, to: 2 }).severed, [(0, 2)]);

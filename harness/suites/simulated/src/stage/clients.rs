@@ -35,7 +35,8 @@ impl Stage {
 
     fn probing(&self, seed: u64) -> Option<Probing> {
         let tolerated = self.application.as_ref().map(|it| it.taints()).unwrap_or_default();
-        Some(Probing { setting: self.users_setting(&self.config, seed)?, phases: self.phases.clone(), tolerated })
+        let (phases, delay_ns) = (self.phases.clone(), self.delay_ns.clone());
+        Some(Probing { setting: self.users_setting(&self.config, seed)?, phases, tolerated, delay_ns })
     }
 
     async fn client_host(self: Arc<Self>, host: u32, seed: u64) {

@@ -112,6 +112,8 @@ pub(crate) struct Stage {
     /// That of the trial, with a calm phase that includes the time of long faults.
     pub(crate) config: Config,
     pub(crate) phases: Live<Phases>,
+    /// The delay that the active faults give a majority of the servers.
+    delay_ns: Live<Ns>,
     topology: Topology,
     pub(crate) members: Vec<HostId>,
     pub(crate) clients: Vec<HostId>,
@@ -200,6 +202,7 @@ impl Stage {
                 ended_ns: faults::FOREVER_NS,
                 steps_ns: Arc::default(),
             }),
+            delay_ns: Live::new(0),
             withheld: Mutex::default(),
             due: Notify::new(),
             compaction: Arc::default(),
@@ -357,6 +360,7 @@ impl Stage {
         turns.iter().for_each(|turn| self.turn_cloud(turn));
         actions.iter().for_each(|action| self.act(*action));
         self.disrupt_application();
+        self.delay_ns.set(lock(&self.injector).delay_of_majority_ns(self.config.members));
     }
 
     pub(crate) fn act(&self, action: Action) {
