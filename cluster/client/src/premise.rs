@@ -163,7 +163,8 @@ mod tests {
         };
         check(Premise::absent(Node::resource(), "", "n"), "-------y");
         check(Premise::gone(Node::resource(), "", "n", "a"), "------yy");
-        check(Premise::unchanged_metadata(Node::resource(), &object("a 1")), "y-------");
+        check(Premise::unchanged_metadata(Node::resource(), &object("a 1")), "y-y-----");
+        check(Premise::at_version(Node::resource(), "", "n", Some("2".to_owned())), "-y-yyyy-");
         check(Premise::unchanged_metadata(Node::resource(), &object("a 1 1")), "--yy----");
     }
 }

@@ -109,10 +109,22 @@ fn a_snapshot_directory_that_has_vanished_is_reported_and_not_created_again() {
     c.found(&["s1"], "--snapshot-dir disk/snapshots");
     until("the directory is remembered", || c.path("s1/snapshot-dir").exists());
     fs::rename(c.path("disk"), c.path("unmounted")).unwrap();
-    c.restart("s1");
-    c.logged("s1", "had snapshots, and is gone");
-    assert!(!c.path("disk").exists());
     fs::create_dir_all(c.path("disk/snapshots")).unwrap();
+    c.server("s1", &["s1"], "--snapshot-dir ./disk/snapshots/");
+    c.logged("s1", "had snapshots, and is gone");
+    assert_eq!(snapshots(&c, "disk/snapshots"), [""; 0]);
+    fs::remove_file(c.path("s1/snapshot-dir")).unwrap();
     c.restart("s1");
     until("there is a new snapshot", || snapshots(&c, "disk/snapshots").len() == 1);
+}
+
+#[test]
+fn a_deleted_snapshot_is_replaced_within_a_minute() {
+    let mut c = Cluster::new("snapshots-deleted");
+    c.up("u1", "--disable *");
+    c.logged("u1", "saved and verified a snapshot");
+    fs::remove_dir_all(c.path("u1/snapshots")).unwrap();
+    crate::host::block_on(async { rt::time::sleep(std::time::Duration::from_secs(60)).await });
+    c.logged("u1", "is gone, so another snapshot is due");
+    until("there is a new snapshot", || snapshots(&c, "u1/snapshots").len() == 1);
 }

@@ -28,8 +28,8 @@ pub enum BackupError {
     )]
     NoRoom { dir: String, bytes: u64 },
     /// The directory of the scheduled snapshots existed, and is gone.
-    #[error("{0} had snapshots, and is gone; mount its disk, or create the directory to continue without them")]
-    Vanished(String),
+    #[error("{dir} had snapshots, and is gone; mount its disk, or remove the file {record} to go on without them")]
+    Vanished { dir: String, record: String },
     /// The server cannot read its current state.
     #[error("cannot take a snapshot: {0}; check the cluster with `seaworthy status`")]
     Unavailable(String),

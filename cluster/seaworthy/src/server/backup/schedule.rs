@@ -22,6 +22,7 @@ use rt::disk::Dir;
 use rt::time::{Instant, sleep, timeout};
 use std::io::ErrorKind;
 use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The defaults cover two days, so that a mistake can still be undone on the day after.
@@ -30,7 +31,8 @@ const DEFAULT_RETENTION: NonZeroUsize = NonZeroUsize::new(8).expect("it is not z
 
 /// Interval between checks whether a snapshot is due. A check does no I/O.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum delay after a failure. An attempt may write gigabytes before it fails.
+/// Maximum delay after a failure, because an attempt may write gigabytes before it fails. Also the interval at which
+/// the server looks whether its snapshots are still there.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Time after which a directory counts as hung. A full store of 8 GiB is written and read in this time at 5 MB/s.
 const TIMEOUT: Duration = Duration::from_secs(3600);
@@ -45,6 +47,8 @@ const CONTROLLERS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The file in the data directory that names the last `--snapshot-dir` that got a snapshot.
 const USED_DIR: &str = "snapshot-dir";
+/// The file that tells that directory from an empty mount point. It is hidden, so that snapshots can be moved away.
+const MARK: &str = ".seaworthy";
 
 /// The settings of scheduled snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,6 +118,7 @@ struct LatestSnapshot {
     token: JoinToken,
     /// True once it is uploaded and recorded. A retry takes no further snapshot.
     is_settled: bool,
+    seen_at: Instant,
 }
 
 impl Schedule {
@@ -131,12 +136,28 @@ impl Schedule {
         };
         let series = Series { dir, stem, store };
         let token = source.shared.token(Role::Server).map_err(IdentityError::from)?;
+        let (data_dir, is_default) = (source.shared.files.data_dir(), self.destination == Destination::BesideKeys);
+        if let Some(seen) = last.as_mut().filter(|last| last.seen_at.elapsed() >= MAX_RETRY_DELAY) {
+            let file = &seen.snapshot.file;
+            if !is_default {
+                check_not_vanished(data_dir, dir).await?;
+            } else if is_missing(file).await? {
+                tracing::warn!("{file} is gone, so another snapshot is due");
+                *last = None;
+            }
+            last.iter_mut().for_each(|last| last.seen_at = Instant::now());
+        }
         // Continues the schedule after a restart, so that a crash loop does not displace the older snapshots.
         if last.is_none() {
             // The restart may have interrupted its upload or its record.
             let is_settled = bucket.is_none() && source.last_recorded().is_some();
             let intact = series.newest_intact().await?;
-            *last = intact.map(|snapshot| LatestSnapshot { snapshot, token: token.clone(), is_settled });
+            *last = intact.map(|snapshot| LatestSnapshot {
+                snapshot,
+                token: token.clone(),
+                is_settled,
+                seen_at: Instant::now(),
+            });
         }
         let now_s = wall().as_second();
         let revision = source.store.latest().revision();
@@ -144,22 +165,24 @@ impl Schedule {
             |last| is_due(last, self.interval, &fingerprint(&token), now_s) || is_outgrown(last, revision, now_s);
         if last.as_ref().map(|last| &last.snapshot.header).is_none_or(is_outdated) {
             // A directory that was moved or unmounted must not be created again. `seaworthy status` reports it.
-            let is_default = self.destination == Destination::BesideKeys;
             if is_default && source.shared.files.obstacle(&source.shared.keyring()).await.is_some() {
                 return Ok(());
             }
-            let data_dir = source.shared.files.data_dir();
             if !is_default {
                 check_not_vanished(data_dir, dir).await?;
             }
             let capture = source.capture().await?;
             let snapshot = series.add(&capture).await?;
             tracing::info!(file = snapshot.file, bytes = snapshot.bytes, "saved and verified a snapshot");
-            let new = last.insert(LatestSnapshot { snapshot, token: capture.token, is_settled: false });
+            let new = last.insert(LatestSnapshot {
+                snapshot,
+                token: capture.token,
+                is_settled: false,
+                seen_at: Instant::now(),
+            });
             series.prune(&new.snapshot, if bucket.is_some() { NonZeroUsize::MIN } else { self.retention }).await?;
             if !is_default {
-                let remembered = async { files::replace(&Dir::open(data_dir).await?, USED_DIR, dir).await };
-                remembered.await.map_err(at(data_dir))?;
+                remember(data_dir, dir).await?;
             }
         }
         if let Some(last) = last.as_mut().filter(|last| !last.is_settled) {
@@ -192,14 +215,31 @@ impl Schedule {
     }
 }
 
-/// Fails if `dir` has had snapshots and is gone, because a new one would lie on another disk than the operator thinks.
-async fn check_not_vanished(data_dir: &str, dir: &str) -> Result<(), BackupError> {
-    let used = files::peek(&format!("{data_dir}/{USED_DIR}")).await.map_err(at(data_dir))?;
-    let is_missing = rt::fs::read_dir(&absolute(dir)?).await.is_err_and(|error| error.kind() == ErrorKind::NotFound);
-    if is_missing && used.as_deref() == Some(dir.as_bytes()) {
-        return Err(BackupError::Vanished(dir.to_owned()));
+/// Records that `dir` has had snapshots.
+async fn remember(data_dir: &str, dir: &str) -> Result<(), BackupError> {
+    for (place, name, text) in [(dir, MARK, ""), (data_dir, USED_DIR, &plain(dir)?)] {
+        async { files::replace(&Dir::open(place).await?, name, text).await }.await.map_err(at(place))?;
     }
     Ok(())
+}
+
+/// Fails if `dir` has had snapshots and is gone, because a new one would lie on another disk than the operator thinks.
+async fn check_not_vanished(data_dir: &str, dir: &str) -> Result<(), BackupError> {
+    let record = format!("{}/{USED_DIR}", data_dir.trim_end_matches('/'));
+    let used = files::peek(&record).await.map_err(at(&record))?;
+    if used == Some(plain(dir)?.into_bytes()) && is_missing(&format!("{dir}/{MARK}")).await? {
+        return Err(BackupError::Vanished { dir: dir.to_owned(), record });
+    }
+    Ok(())
+}
+
+/// Returns a path in one spelling. It keeps its links, which may dangle now.
+fn plain(path: &str) -> Result<String, BackupError> {
+    Ok(PathBuf::from_iter(Path::new(&absolute(path)?).components()).to_string_lossy().into_owned())
+}
+
+async fn is_missing(path: &str) -> Result<bool, BackupError> {
+    Ok(rt::fs::metadata(&absolute(path)?).await.is_err_and(|error| error.kind() == ErrorKind::NotFound))
 }
 
 /// A snapshot is also due if the clock was set far back, or if the current token does not decrypt the last one.
