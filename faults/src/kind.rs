@@ -75,7 +75,7 @@ pub enum Simulators {
 /// The requirement for injecting a kind of fault into real processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Real {
-    /// The fault cannot be injected into real processes.
+    /// No schedule for real processes is drawn with it.
     Never,
     /// Signals and access to their files are enough.
     Signals,

@@ -13,6 +13,7 @@ import system
 from channel import Message, Outbox
 from journal import QDISC, Journal, remove_qdisc, set_clock, set_table
 from programs import Process
+from slowness import SlowSyncs, Starvation, has_file_in
 
 # Interval at which faults are reapplied, to cover restarted processes and freed disk space.
 RENEW_NS = 50_000_000
@@ -52,6 +53,8 @@ class Leases:
         self.paused: set[int] = set()
         self.time_daemons: set[int] = set()
         self.ballast: int | None = None
+        # By lease and process ID.
+        self.slowed: dict[tuple[int, int], SlowSyncs | Starvation] = {}
         self.step_ns = self.true_offset_ns = self.reported_offset_ns = 0
 
     def require_own_kernel(self) -> None:
@@ -98,6 +101,7 @@ class Leases:
             self.step_clock()
         self.end_processes()
         self.pause_processes()
+        self.slow_processes()
         self.step_clock()
 
     def filter_packets(self) -> None:
@@ -210,6 +214,18 @@ class Leases:
         self.paused = own | others
         for pid in self.paused:
             system.send_signal(pid, signal.SIGSTOP)
+
+    def slow_processes(self) -> None:
+        pids = [pid for process in self.processes.values() if (pid := process.pid())]
+        for number, pid in list(self.slowed):
+            if number not in self.current or pid not in pids:
+                self.slowed.pop((number, pid)).end()
+        for number, lease in self.current.items():
+            for pid in (pid for pid in pids if (number, pid) not in self.slowed):
+                if lease.kind == "starve":
+                    self.slowed[number, pid] = Starvation(pid, lease.fault["permille"])
+                elif lease.kind == "slow_syncs" and has_file_in(pid, self.journal.directory / "disk"):
+                    self.slowed[number, pid] = SlowSyncs(pid, nanoseconds(lease.fault["delay"]) // 1000)
 
     def with_argument(self, kind: str) -> set[int]:
         arguments = {victim["with_argument"] for victim in self.faults(kind) if "with_argument" in victim}

@@ -14,13 +14,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// The agent's modules, each after those that it imports.
-const MODULES: [(&str, &str); 8] = [
+const MODULES: [(&str, &str); 9] = [
     ("channel", include_str!("../agent/channel.py")),
     ("system", include_str!("../agent/system.py")),
     ("journal", include_str!("../agent/journal.py")),
     ("facts", include_str!("../agent/facts.py")),
     ("namespaces", include_str!("../agent/namespaces.py")),
     ("programs", include_str!("../agent/programs.py")),
+    ("slowness", include_str!("../agent/slowness.py")),
     ("leases", include_str!("../agent/leases.py")),
     ("agent", include_str!("../agent/agent.py")),
 ];

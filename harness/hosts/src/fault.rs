@@ -28,6 +28,10 @@ pub enum Fault {
     StalledLog(String),
     /// Leaves no space on [`crate::Host::disk`].
     FullDisk,
+    /// Delays each sync of the processes that use [`crate::Host::disk`]. Needs `strace`.
+    SlowSyncs { delay: Duration },
+    /// Lets all processes run for only a share of the time, in thousandths.
+    Starve { permille: u32 },
     /// Steps the wall clock, and with `every`, back and forth at that interval. Time daemons are paused meanwhile.
     Clock { offset_ns: i64, every: Option<Duration> },
 }
@@ -55,6 +59,7 @@ impl Fault {
             Self::FullDisk => Some(Capability::FullDisk),
             Self::Clock { .. } => Some(Capability::Clock),
             Self::Kill(_) | Self::Stop(_) | Self::Pause(_) | Self::ClosedLog(_) | Self::StalledLog(_) => None,
+            Self::SlowSyncs { .. } | Self::Starve { .. } => None,
         }
     }
 }

@@ -10,11 +10,13 @@ use campaign::cargo;
 use campaign::{Exit, Workers, create_directory, write_file};
 use clap::{Args, value_parser};
 use real::{Order, Plan, Runtime, System};
-use recovery::{Comparison, Run, Timeouts};
+use recovery::{Comparison, Faults, Run, Timeouts, slowness};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+const SYSTEMS: [&str; 2] = ["Seaworthy", "Kubernetes"];
 
 /// Time for a round beyond its faults: to start and stop its cluster on a busy machine.
 const OVERHEAD_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -22,6 +24,7 @@ const OVERHEAD_TIMEOUT: Duration = Duration::from_secs(1800);
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   cargo trial recovery                       two rounds, as root
+  cargo trial recovery --slowness            slow servers and short pauses
   cargo trial recovery --rounds 8 --jobs 4 --program target/release/seaworthy
   cargo trial recovery --from seaworthy-1.json kubernetes-1.json
 
@@ -37,6 +40,9 @@ pub struct Options {
     /// minutes and has three faults
     #[arg(long)]
     fast: bool,
+    /// Compare them on servers that are slow or pause briefly, and fail if Seaworthy fails more writes; needs strace
+    #[arg(long, conflicts_with = "fast")]
+    slowness: bool,
     /// Path of a `seaworthy` binary [default: a development build by cargo]
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
@@ -60,7 +66,11 @@ pub struct Options {
 pub fn compare(options: &Options) -> anyhow::Result<Exit> {
     let directory = options.out.join(format!("recovery-{}", std::process::id()));
     let paths = if options.from.is_empty() { run_rounds(options, &directory)? } else { options.from.clone() };
-    let comparison = Comparison::of(&paths.iter().map(|path| read(path)).collect::<anyhow::Result<Vec<_>>>()?);
+    let runs = paths.iter().map(|path| read(path)).collect::<anyhow::Result<Vec<_>>>()?;
+    if options.slowness {
+        return compare_slowness(&runs, &directory);
+    }
+    let comparison = Comparison::of(&runs);
     print!("{}", comparison.table());
     create_directory(&directory)?;
     write_file(&directory.join("comparison.md"), &comparison.table())?;
@@ -70,12 +80,30 @@ pub fn compare(options: &Options) -> anyhow::Result<Exit> {
     Ok(if comparison.has_lost_writes() { Exit::SAFETY } else { Exit::HELD })
 }
 
+fn compare_slowness(runs: &[Run], directory: &Path) -> anyhow::Result<Exit> {
+    let (table, worse) = slowness::compare(runs, SYSTEMS);
+    print!("{table}");
+    create_directory(directory)?;
+    write_file(&directory.join("slowness.md"), &table)?;
+    eprintln!("the table is in {}", directory.display());
+    worse.iter().for_each(|condition| eprintln!("Seaworthy fails more writes than Kubernetes if {condition}"));
+    let is_lost = |write: &recovery::Write| write.request.succeeded_ns.is_some() && !write.kept;
+    let losing = runs.iter().find(|run| run.probes.writes.iter().any(is_lost));
+    losing.inspect(|run| eprintln!("{} has lost an acknowledged write", run.system));
+    Ok(match (losing, worse.is_empty()) {
+        (Some(_), _) => Exit::SAFETY,
+        (None, false) => Exit::LIVENESS,
+        (None, true) => Exit::HELD,
+    })
+}
+
 /// Returns the paths of the saved runs.
 fn run_rounds(options: &Options, directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let kubernetes = System::Kubernetes { programs: kubernetes_programs(options.programs.as_deref())? };
     let round = |system: &System, number| Round {
         system: system.clone(),
         is_fast: options.fast,
+        is_slowness: options.slowness,
         number,
         directory: directory.to_owned(),
     };
@@ -106,6 +134,7 @@ fn run_rounds(options: &Options, directory: &Path) -> anyhow::Result<Vec<PathBuf
 pub struct Round {
     system: System,
     is_fast: bool,
+    is_slowness: bool,
     number: u32,
     /// The directory of all rounds.
     directory: PathBuf,
@@ -114,14 +143,18 @@ pub struct Round {
 impl Round {
     fn name(&self) -> String {
         let name = match self.system {
-            System::Seaworthy { .. } => "Seaworthy",
-            System::Kubernetes { .. } => "Kubernetes",
+            System::Seaworthy { .. } => SYSTEMS[0],
+            System::Kubernetes { .. } => SYSTEMS[1],
         };
         if self.is_fast { format!("{name}, fast") } else { name.to_owned() }
     }
 
-    fn timeouts(&self) -> Timeouts {
-        if self.is_fast { Timeouts::Short } else { Timeouts::Default }
+    fn faults(&self) -> Faults {
+        match (self.is_slowness, self.is_fast) {
+            (true, _) => slowness::faults(),
+            (false, true) => Timeouts::Short.faults(self.number),
+            (false, false) => Timeouts::Default.faults(self.number),
+        }
     }
 
     fn order(&self) -> Order {
@@ -130,9 +163,8 @@ impl Round {
         let hosts = real::local_hosts(Runtime::Containerd);
         let mut order = Order::new(self.system.clone(), Runtime::Containerd, hosts, 1, self.number.into(), directory);
         order.config.cluster.iter_mut().for_each(|cluster| cluster.fast_failover = self.is_fast);
-        order.schedule = self.timeouts().schedule(self.number);
+        Faults { schedule: order.schedule, duration_ns: order.config.faults_ns, .. } = self.faults();
         order.kinds = order.schedule.faults.iter().map(|fault| fault.kind).collect();
-        order.config.faults_ns = self.timeouts().duration_ns();
         order.config.calm_ns = 0;
         order
     }
@@ -151,15 +183,15 @@ impl campaign::Job for Round {
         for (kind, reason) in &plan.left_out {
             eprintln!("left out: {kind}: {reason}");
         }
-        let (injections, probes) =
-            rt::task::block_on(real::probe(&order, plan)).with_context(|| order.directory.display().to_string())?;
+        let (injections, probes) = rt::task::block_on(real::probe(&order, plan, self.faults()))
+            .with_context(|| order.directory.display().to_string())?;
         let path = order.directory.with_extension("json");
         write_file(&path, &serde_json::to_string(&Run { system: self.name(), injections, probes })?)?;
         Ok(path)
     }
 
     fn timeout(&self) -> Duration {
-        Duration::from_nanos(self.timeouts().duration_ns()) + OVERHEAD_TIMEOUT
+        Duration::from_nanos(self.faults().duration_ns) + OVERHEAD_TIMEOUT
     }
 }
 

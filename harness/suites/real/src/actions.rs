@@ -8,6 +8,9 @@ use hosts::{Fault, Victim};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+/// A delay of syncs that outlasts every fault.
+const STALL: Duration = Duration::from_secs(3600);
+
 /// The part of a fault that one machine carries out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
@@ -63,6 +66,15 @@ impl Victims {
                 ..
             } => self.on_runtimes(hosts, Fault::Pause),
             FaultAction::Disk { fault: DiskFault::Full, .. } => on_each(Action::Lease(Fault::FullDisk)),
+            FaultAction::Disk { fault: DiskFault::Slow(_), .. } => {
+                on_each(Action::Lease(Fault::SlowSyncs { delay: Duration::from_nanos(what.delay_ns()) }))
+            }
+            FaultAction::Disk { fault: DiskFault::Stall, .. } => {
+                on_each(Action::Lease(Fault::SlowSyncs { delay: STALL }))
+            }
+            FaultAction::SlowCpu { times, .. } => {
+                on_each(Action::Lease(Fault::Starve { permille: 1000 / times.max(1) }))
+            }
             FaultAction::Membership { fault: MembershipFault::Wipe, .. } => [kills(), on_each(Action::Wipe)].concat(),
             FaultAction::ClockOffset { offset_ns, .. } => {
                 on_each(Action::Lease(Fault::Clock { offset_ns, every: None }))

@@ -47,6 +47,9 @@ impl Plan {
             )));
         }
         let mut needs = crate::install::needs(&order.system)?;
+        if order.kinds.contains(&Kind::DiskStall) {
+            needs.programs.push(("strace".to_owned(), "strace".to_owned()));
+        }
         match order.inventory {
             Inventory::Loopback(_) | Inventory::Local(_) => order.runtime.check()?,
             Inventory::Remote(_) => needs.programs.extend(order.runtime.remote_programs()?),
@@ -92,8 +95,8 @@ fn obstacle(order: &Order, placement: &Placement, lacks: Lacks<'_>, kind: Kind) 
         return Some(format!("needs {MIN_SERVERS_TO_WIPE} servers"));
     }
     let capability = match row.real {
-        Real::Never => return Some("only the simulator has it".to_owned()),
-        Real::Signals => return None,
+        // No schedule is drawn with such a kind, but a fixed one may have those that hosts can stage.
+        Real::Never | Real::Signals => return None,
         Real::Runtime => return (order.runtime == Runtime::Hollow).then(|| "needs --runtime containerd".to_owned()),
         Real::Network => Capability::Network,
         Real::Delay => Capability::Delay,

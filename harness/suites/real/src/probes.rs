@@ -24,8 +24,6 @@ const NAMESPACE: &str = "default";
 const NODE_PORT: u16 = 30080;
 /// Interval of writes and of requests to the Service. The Lease and the pods are read half as often.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Timeout of a request to the API: more than two elections of a store. It also bounds the requests in progress.
-const API_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a request to the Service. It expires before TCP retransmits a lost SYN.
 const SERVICE_TIMEOUT: Duration = Duration::from_millis(900);
 /// The pods' toleration of a lost node. The default of 300 s would add five minutes to each round, on either system.
@@ -39,6 +37,8 @@ pub(crate) struct Probes {
     /// A client for each API server.
     servers: Arc<[Client]>,
     service: String,
+    /// Timeout of a request to the API. It also bounds the requests in progress.
+    timeout: Duration,
     state: Arc<Mutex<State>>,
 }
 
@@ -54,17 +54,22 @@ struct State {
 
 impl Probes {
     /// Creates the apps and their Service, and waits until it responds at the address of the first node.
-    pub(crate) async fn deploy(admin: &ClientConfig, supervisor: &mut Supervisor) -> Result<Self, Error> {
+    pub(crate) async fn deploy(
+        admin: &ClientConfig,
+        supervisor: &mut Supervisor,
+        timeout: Duration,
+    ) -> Result<Self, Error> {
         let node = supervisor.nodes()[App::Steady.node() as usize].address();
         let client = |endpoint: &String| {
-            Client::new(ClientConfig { endpoints: vec![endpoint.clone()], ..admin.clone() }).with_limits(API_TIMEOUT, 1)
+            Client::new(ClientConfig { endpoints: vec![endpoint.clone()], ..admin.clone() }).with_limits(timeout, 1)
         };
         let servers = admin.endpoints.iter().map(client).collect();
-        let probes = Self { servers, service: format!("{node}:{NODE_PORT}"), state: Arc::default() };
+        let probes = Self { servers, service: format!("{node}:{NODE_PORT}"), timeout, state: Arc::default() };
         let api = probes.server(0);
         let deployments = App::ALL.map(|app| ("apis/apps/v1", "deployments", deployment(app)));
         for (group, resource, object) in deployments.into_iter().chain([("api/v1", "services", service())]) {
-            let exists = async || create(api, group, resource, &object).await.filter(|code| matches!(code, 201 | 409));
+            let exists =
+                async || probes.create(0, group, resource, &object).await.filter(|code| matches!(code, 201 | 409));
             supervisor.until(&format!("the probes' {resource}"), exists).await?;
         }
         supervisor
@@ -120,7 +125,7 @@ impl Probes {
 
     /// Waits for the requests in progress, and looks for every write on every server.
     pub(crate) async fn finish(self, supervisor: &mut Supervisor) -> Result<ProbeLog, Error> {
-        sleep(API_TIMEOUT).await;
+        sleep(self.timeout).await;
         let mut log = std::mem::take(&mut lock(&self.state).log);
         for (server, index) in self.servers.iter().zip(0..) {
             let list = async || server.list::<ConfigMap>(NAMESPACE, &ListOptions::default()).await.ok();
@@ -135,10 +140,27 @@ impl Probes {
         &self.servers[tick as usize % self.servers.len()]
     }
 
+    /// Returns the status code of the response, if there is one.
+    async fn create(&self, tick: u32, group: &str, resource: &str, object: &Value) -> Option<u16> {
+        let path = format!("/{group}/namespaces/{NAMESPACE}/{resource}");
+        let send = || self.server(tick).request(Method::POST, &path, JSON, object.to_string().into());
+        let sending = async {
+            loop {
+                let began = Instant::now();
+                match send().await {
+                    // The client gives up on a handshake after 3 s, which is no failure of a paused server.
+                    Err(client::Error::Unreachable(_)) if began.elapsed() > SERVICE_TIMEOUT => {}
+                    response => return response.ok(),
+                }
+            }
+        };
+        Some(timeout(self.timeout, sending).await.ok()??.code)
+    }
+
     async fn write(self, clock: Clock, tick: u32) {
         let (name, sent_ns) = (format!("write-{tick}"), clock.now_ns());
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
-        let code = create(self.server(tick), "api/v1", "configmaps", &object).await;
+        let code = self.create(tick, "api/v1", "configmaps", &object).await;
         let request = Request { sent_ns, succeeded_ns: (code == Some(201)).then(|| clock.now_ns()) };
         lock(&self.state).log.writes.push(Write {
             name,
@@ -197,13 +219,6 @@ fn push_change<T: PartialEq>(changes: &mut Vec<(Ns, T)>, newest: &mut i64, versi
         changes.push(seen);
     }
     *newest = version.max(*newest);
-}
-
-/// Returns the status code of the response, if there is one.
-async fn create(api: &Client, group: &str, resource: &str, object: &Value) -> Option<u16> {
-    let path = format!("/{group}/namespaces/{NAMESPACE}/{resource}");
-    let request = api.request(Method::POST, &path, JSON, object.to_string().into());
-    Some(timeout(API_TIMEOUT, request).await.ok()?.ok()?.code)
 }
 
 fn ready(pod: &Pod) -> Option<ReadyPod> {

@@ -118,19 +118,23 @@ pub async fn run(order: &Order, plan: Plan) -> Result<Record, Error> {
 ///
 /// # Errors
 /// As [`run`]. Also fails if the probes' Service does not work before the faults, or an API server after them.
-pub async fn probe(order: &Order, plan: Plan) -> Result<(Vec<Injection>, recovery::ProbeLog), Error> {
+pub async fn probe(
+    order: &Order,
+    plan: Plan,
+    faults: recovery::Faults,
+) -> Result<(Vec<Injection>, recovery::ProbeLog), Error> {
     let Plan { schedule, placement, checked, .. } = plan;
     let directory = &order.directory;
     std::fs::create_dir_all(directory).map_err(Error::machine(format!("cannot create {}", directory.display())))?;
     let mut supervisor = Supervisor::new(checked.open(directory)?, placement.clone(), directory);
     let Installation { admin, store_leader, .. } = start(order, &mut supervisor).await?;
-    let probes = Probes::deploy(&admin, &mut supervisor).await?;
+    let probes = Probes::deploy(&admin, &mut supervisor, faults.timeout).await?;
 
     let clock = supervisor.begin(&[])?;
     let leadership = Leadership::follow(&admin, store_leader, &schedule);
     let victims = Victims { placement, daemons: supervisor.victims(), runtimes: Vec::new() };
     let injector = Injector::new(&schedule, victims, order.config.faults_ns);
-    let probing = rt::task::spawn("probes", probes.clone().run(clock, recovery::deletions(&schedule))).abort_on_drop();
+    let probing = rt::task::spawn("probes", probes.clone().run(clock, faults.deletions)).abort_on_drop();
     let injections = inject_faults(order, injector, &mut supervisor, &leadership, clock, &|_| true).await?;
     drop(probing);
     Ok((injections, probes.finish(&mut supervisor).await?))

@@ -1,9 +1,13 @@
 //! The families of faults, and the schedule that has one fault of each.
 
-use crate::{App, SECOND};
+use crate::{App, Faults, SECOND};
 use faults::FaultAction::{Disk, Kill, Loss, Partition, Pause, Restart};
 use faults::Target::{Controllers, Leader, Members, Node};
 use faults::{Cut, DiskFault, Fault, FaultAction, Kind, Ns, Schedule, Trigger};
+use std::time::Duration;
+
+/// Timeout of a request to the API: more than two elections of a store.
+const API_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A family of faults.
 pub(crate) struct Family {
@@ -85,7 +89,12 @@ pub enum Timeouts {
 
 impl Timeouts {
     /// Returns the faults of a round, for three servers and three nodes.
-    pub fn schedule(self, round: u32) -> Schedule {
+    pub fn faults(self, round: u32) -> Faults {
+        let schedule = self.schedule(round);
+        Faults { deletions: deletions(&schedule), schedule, duration_ns: self.duration_ns(), timeout: API_TIMEOUT }
+    }
+
+    pub(crate) fn schedule(self, round: u32) -> Schedule {
         // Rounds start at different phases of the nodes' heartbeats, which are up to 10 s apart.
         let mut next_ns = 5 * SECOND + Ns::from(round) * 37 % 100 * SECOND / 10;
         let fault = |(family, id): (&Family, u32)| {
@@ -97,8 +106,7 @@ impl Timeouts {
         Schedule { faults: FAMILIES.iter().zip(0..).filter_map(fault).collect() }
     }
 
-    /// Returns the duration of a round.
-    pub fn duration_ns(self) -> Ns {
+    fn duration_ns(self) -> Ns {
         let slots = FAMILIES.iter().filter_map(|family| self.slot(family));
         (LATEST_START_SECONDS + slots.map(|slot| slot.seconds).sum::<u64>()) * SECOND
     }
@@ -113,7 +121,7 @@ impl Timeouts {
 
 /// Returns the times at which the pod of [`App::Deleted`] is deleted: a second into each fault of servers, when the
 /// fault has certainly taken effect.
-pub fn deletions(schedule: &Schedule) -> Vec<Ns> {
+fn deletions(schedule: &Schedule) -> Vec<Ns> {
     let deletion = |fault: &Fault| {
         let Trigger::At(at_ns) = fault.when else { return None };
         (FAMILIES.get(fault.id as usize)?.replaces == App::Deleted).then_some(at_ns + SECOND)

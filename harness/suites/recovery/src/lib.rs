@@ -13,21 +13,34 @@ mod chart;
 mod comparison;
 mod family;
 mod measure;
+pub mod slowness;
 
 pub use comparison::Comparison;
-pub use family::{Timeouts, deletions};
+pub use family::Timeouts;
 
-use faults::{Injection, Ns};
+use faults::{Injection, Ns, Schedule};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 const SECOND: Ns = 1_000_000_000;
+
+/// The faults of a round, and what the probes do meanwhile.
+#[derive(Clone, Debug)]
+pub struct Faults {
+    pub schedule: Schedule,
+    pub duration_ns: Ns,
+    /// The times at which the pod of [`App::Deleted`] is deleted.
+    pub deletions: Vec<Ns>,
+    /// Timeout of a request to the API.
+    pub timeout: Duration,
+}
 
 /// One round on one system, as it is saved.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Run {
     /// Name of the system in reports.
     pub system: String,
-    /// The faults of [`Timeouts::schedule`] that were injected, in order of time.
+    /// The faults of [`Faults::schedule`] that were injected, in order of time.
     #[serde(rename = "strikes")]
     pub injections: Vec<Injection>,
     pub probes: ProbeLog,

@@ -63,6 +63,12 @@ impl<'a> Window<'a> {
         Some(Self { run, injection, time: injection.from_ns..end_ns.max(injection.from_ns) })
     }
 
+    /// Returns `None` if no fault was injected in this time.
+    pub(crate) fn during(run: &'a Run, time: Range<Ns>) -> Option<Self> {
+        let injection = run.injections.iter().find(|injection| time.contains(&injection.from_ns))?;
+        Some(Self { run, injection, time })
+    }
+
     fn failures(&self, requests: impl Iterator<Item = Request>) -> Sample {
         Sample::count(requests.filter(|it| self.time.contains(&it.sent_ns) && it.succeeded_ns.is_none()).count())
     }
@@ -97,7 +103,7 @@ fn writes_failed(window: &Window<'_>) -> Option<Sample> {
 }
 
 /// Returns the longest time in which no server acknowledged a write.
-fn without_api(window: &Window<'_>) -> Option<Sample> {
+pub(crate) fn without_api(window: &Window<'_>) -> Option<Sample> {
     let acknowledged = window.run.probes.writes.iter().filter_map(|write| write.request.succeeded_ns);
     let mut times: Vec<Ns> = acknowledged.filter(|at_ns| window.time.contains(at_ns)).collect();
     times.extend([window.time.start, window.time.end]);
@@ -115,7 +121,7 @@ fn new_leader(window: &Window<'_>) -> Option<Sample> {
 }
 
 /// Counts the new terms of the Lease. Under packet loss, each of them is unnecessary.
-fn leader_changes(window: &Window<'_>) -> Option<Sample> {
+pub(crate) fn leader_changes(window: &Window<'_>) -> Option<Sample> {
     let leaders = &window.run.probes.leaders;
     window.before(leaders)?;
     Some(Sample::count(leaders.iter().filter(|(at_ns, _)| window.time.contains(at_ns)).count()))
