@@ -126,7 +126,7 @@ pub struct Injection {
     /// Members that cannot be part of a serving majority during the fault: down, paused, frozen, with a clock that
     /// drifts too far, or without a disk. Empty for link faults.
     pub disabled: Vec<u32>,
-    /// Directed links between members that are cut, held or too slow during the fault, as pairs `(from, to)`.
+    /// Directed links between members that are cut, held or too lossy during the fault, as pairs `(from, to)`.
     pub severed: Vec<(u32, u32)>,
 }
 

@@ -11,7 +11,7 @@ use rt::time::Instant;
 use std::time::Duration;
 
 /// Time within which a node's request must fail to count. Overloaded servers let requests time out, which must not
-/// make all nodes unready. Leaders need no such limit, because their takeovers back off.
+/// make all nodes unready. Leaders need no such limit, because equally late servers keep their roles.
 const AT_ONCE: Duration = Duration::from_secs(2);
 /// Number of renewals that show that the servers were reachable meanwhile.
 const RENEWALS: usize = 2;

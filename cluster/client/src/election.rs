@@ -11,18 +11,8 @@ use api::{ObjectExt, ObjectMeta, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Annotation of the Lease with the number of short terms in a row that began before it had expired. Starved servers
-/// take each other for dead, and each new leader adds to their load by listing everything.
-const EARLY_TAKEOVERS: &str = "seaworthy.dev/early-takeovers";
-/// Time that each of those terms adds to the wait for a silent holder.
-const TAKEOVER_BACKOFF: Duration = Duration::from_secs(4);
-/// Time for which a leader must last, for each of those terms, until they are forgotten.
-const SETTLED_TERM: Duration = Duration::from_secs(10);
-
-/// Time in which another candidate takes a Lease once it knows that it may.
-const HEAD_START: Duration = Duration::from_millis(300);
-/// Most stalled terms that count. Each delays the election if no better candidate is left.
-const MAX_STALLS: u32 = 2;
+/// Time for which a server leaves the Lease to the others if its last process never renewed it: one poll.
+const CRASH_LOOP_DELAY: Duration = Duration::from_secs(4);
 
 /// The last observed state of a Lease.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -47,10 +37,10 @@ impl Observed {
         self.lease = lease;
     }
 
-    /// Returns the Lease if it names this process, and other candidates may still wait for it to expire.
-    pub(crate) fn own_unexpired_lease(&self, now: Duration, config: &LeaseConfig) -> Option<&Lease> {
-        let holder = self.lease.as_ref()?.spec.as_ref()?.holder_identity.as_ref()?;
-        self.lease.as_ref().filter(|_| *holder == config.identity && now < self.since + config.timing.duration)
+    /// Returns whether a free Lease must be taken, and not passed on: that was done already, or its holder is gone.
+    pub(crate) fn is_urgent(&self) -> bool {
+        let holder = self.lease.as_ref().and_then(|lease| lease.spec.as_ref()?.holder_identity.as_deref());
+        holder.is_some_and(|it| it.ends_with('_') || host_of(it).is_some_and(|host| self.gone_hosts.contains(host)))
     }
 }
 
@@ -81,10 +71,10 @@ pub(crate) fn decide(observed: &Observed, now: Duration, wall: Timestamp, config
     let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
     let duration = seconds.map_or(config.timing.duration, Duration::from_secs);
     let until = observed.since + duration;
-    let mut metadata = lease.metadata.clone();
+    let is_reserved = holder.strip_suffix('_').is_some_and(|host| Some(host) == host_of(&config.identity));
     // A lease that this process held earlier can be retaken at once: that term is over, and no other process can hold
     // it.
-    if !config.sole && !holder.is_empty() && holder != config.identity && until > now {
+    if !config.sole && !holder.is_empty() && !is_reserved && holder != config.identity && until > now {
         let Some(host) = host_of(holder).filter(|host| observed.gone_hosts.contains(*host)) else {
             return Action::Wait(until - now);
         };
@@ -92,13 +82,9 @@ pub(crate) fn decide(observed: &Observed, now: Duration, wall: Timestamp, config
         // crash loop, and must not keep the Lease from the others.
         let is_own = Some(host) == host_of(&config.identity);
         let was_renewed = spec.acquire_time.is_none() || spec.renew_time != spec.acquire_time;
-        let earlier = if is_own { u32::from(!was_renewed) } else { early_takeovers(lease) };
-        let due = until.min(observed.since + TAKEOVER_BACKOFF * earlier);
-        if due > now {
+        let due = until.min(observed.since + CRASH_LOOP_DELAY);
+        if is_own && !was_renewed && due > now {
             return Action::Wait(due - now);
-        }
-        if !is_own {
-            metadata.annotations.get_or_insert_default().insert(EARLY_TAKEOVERS.to_owned(), (earlier + 1).to_string());
         }
         mark::sometimes!("lease taken from a holder that is gone");
     }
@@ -106,32 +92,11 @@ pub(crate) fn decide(observed: &Observed, now: Duration, wall: Timestamp, config
     // flight.
     let transitions = spec.lease_transitions.unwrap_or_default().saturating_add(1).max(floor);
     let spec = LeaseSpec { strategy: spec.strategy, ..held(config, wall, wall, transitions) };
-    Action::Take(Lease { metadata, spec: Some(spec) })
-}
-
-/// Returns the time for which a candidate leaves a free Lease to the others, after `stalls` terms without progress.
-/// They all learn at once of a holder that is gone, but of anything else only within `poll_interval`.
-pub(crate) fn head_start(observed: &Observed, stalls: u32, poll_interval: Duration) -> Duration {
-    let holder = observed.lease.as_ref().and_then(|lease| lease.spec.as_ref()?.holder_identity.as_deref());
-    let is_gone = holder.and_then(host_of).is_some_and(|host| observed.gone_hosts.contains(host));
-    stalls.min(MAX_STALLS) * if is_gone { HEAD_START } else { HEAD_START + poll_interval }
+    Action::Take(Lease { metadata: lease.metadata.clone(), spec: Some(spec) })
 }
 
 fn host_of(identity: &str) -> Option<&str> {
     identity.rsplit_once('_').map(|(host, _)| host)
-}
-
-fn early_takeovers(lease: &Lease) -> u32 {
-    lease.annotations().get(EARLY_TAKEOVERS).and_then(|count| count.parse::<u16>().ok()).map_or(0, u32::from)
-}
-
-/// Ends the backoff of takeovers, once a leader has lasted long enough.
-pub(crate) fn forget_early_takeovers(lease: &mut Lease, led: Duration) {
-    if led >= SETTLED_TERM * early_takeovers(lease)
-        && let Some(annotations) = &mut lease.metadata.annotations
-    {
-        annotations.remove(EARLY_TAKEOVERS);
-    }
 }
 
 /// Returns the same lease, renewed.
@@ -150,6 +115,18 @@ pub(crate) fn released(lease: &Lease, config: &LeaseConfig, wall: Timestamp) -> 
         spec.holder_identity = Some(String::new());
         spec.lease_duration_seconds = Some(1);
         spec.acquire_time = Some(micros(wall));
+    }
+    lease
+}
+
+/// Returns the same lease, reserved for a host: its holder names no process. Others wait for it until that host's
+/// candidate has certainly looked.
+pub(crate) fn reserved(lease: &Lease, host: &str, config: &LeaseConfig, wall: Timestamp) -> Lease {
+    let mut lease = released(lease, config, wall);
+    if let Some(spec) = &mut lease.spec {
+        let time = (3 * config.timing.retry_period).min(config.timing.duration);
+        spec.holder_identity = Some(format!("{host}_"));
+        spec.lease_duration_seconds = i32::try_from(time.as_secs().max(1)).ok();
     }
     lease
 }
@@ -268,20 +245,15 @@ mod tests {
     }
 
     #[test]
-    fn early_takeovers_back_off_until_a_leader_lasts() {
-        let mut current = lease("you_0a", "7", 4);
-        let wait_after = |led_s| {
-            forget_early_takeovers(&mut current, s(led_s));
-            let observed =
-                Observed { lease: Some(current.clone()), since: s(0), gone_hosts: ["you".to_owned()].into() };
-            (0..).find(|now| {
-                let action = decide(&observed, s(*now), Timestamp::UNIX_EPOCH, &config("me"), 0);
-                let Action::Take(taken) = action else { return false };
-                current.metadata = taken.metadata;
-                true
-            })
+    fn a_reserved_lease_goes_to_its_host_at_once_and_to_others_later() {
+        let lease = reserved(&lease("s1_0a", "7", 4), "s2", &config("s1_0a"), Timestamp::UNIX_EPOCH);
+        let observed = Observed { lease: Some(lease), ..Observed::default() };
+        let takes_at = |identity| {
+            let action = |now| decide(&observed, s(now), Timestamp::UNIX_EPOCH, &config(identity), 0);
+            (0..).find(|now| matches!(action(*now), Action::Take(_)))
         };
-        assert_eq!([5, 5, 5, 5, 5, 39, 40].map(wait_after), [0, 4, 8, 12, 15, 15, 0].map(Some));
+        assert_eq!(["s2_0b", "s1_0a", "s3_0c"].map(takes_at), [0, 6, 6].map(Some));
+        assert!(observed.is_urgent());
     }
 
     #[test]

@@ -117,16 +117,18 @@ async fn listen(dialer: &Dialer, is_silent: &watch::Sender<bool>, is_heard: &Liv
         }
         is_silent.send_if_modified(|known| std::mem::replace(known, value) != value);
     };
-    let (connection, mut response) = match unless_silent(open).await {
-        Some(Some(opened)) => opened,
-        // Requests detect a refused connection by themselves, and a server that shuts down still completes those in
-        // progress.
-        Some(None) => return FAILURE_DELAY,
+    let mut open = std::pin::pin!(open);
+    let opened = match unless_silent(&mut open).await {
+        Some(opened) => opened,
+        // Opening takes three round trips, so a server behind a slow link is heard only after that.
         None => {
             set(true);
-            return FAILURE_DELAY;
+            timeout(2 * HEARTBEAT_TIMEOUT[0], open).await.ok().flatten()
         }
     };
+    // Requests detect a refused connection by themselves, and a server that shuts down still completes those in
+    // progress.
+    let Some((connection, mut response)) = opened else { return FAILURE_DELAY };
     if !response.status().is_success() {
         set(false);
         return REFUSAL_DELAY;

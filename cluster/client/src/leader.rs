@@ -6,9 +6,9 @@
 //!     └──────── lead() is dropped at once ◀── not renewed for 10 s, or taken ◀───────────┘
 //! ```
 //!
-//! With a [`Takeover`], a candidate does not wait for a holder that is down. If the holder is only partitioned, both
-//! processes act as leader for a while, and the second invariant keeps that safe. Such a leader also resigns if one
-//! of its loops stops making progress.
+//! With a [`Seat`], a candidate does not wait for a holder that is down. If the holder is only partitioned, both
+//! processes act as leader for a while, and the second invariant keeps that safe. Such a leader also reports the
+//! progress of its loops, and hands over when its server names a successor.
 //!
 //! **Invariant:** otherwise, of two processes whose clock rates differ by at most 10 %, at most one believes that it
 //! leads. Leadership lasts 10 s from *before* the request that renewed it; a candidate takes the lease only 15 s
@@ -17,29 +17,26 @@
 //! **Invariant:** a process writes nothing after its leadership expires, and its writes still in flight are refused
 //! once the next leader is elected: the write that takes the Lease also raises the epoch.
 
-mod resignation;
+mod seat;
 mod session;
 
+pub use seat::{Placement, Seat, Standing, Takeover};
 pub use session::LeaderHandle;
 
 use crate::client::Client;
 use crate::clock::wall;
-use crate::election::{
-    Action, Observed, decide, forget_early_takeovers, head_start, is_held, released, renewed, transitions,
-};
+use crate::election::{Action, Observed, decide, is_held, released, renewed, reserved, transitions};
 use crate::error::Error;
 use crate::fence::{Fence, LeaderDeadline};
 use crate::informer::Informers;
-use crate::watchdog::{Stall, Watchdog};
+use crate::watchdog::Watchdog;
 use crate::wire::revision_of;
 use api::ObjectExt;
 use api::coordination::v1::Lease;
 use mark::sometimes;
-use rt::Live;
 use rt::random::Random;
 use rt::task::BoxFuture;
 use rt::time::{Instant, sleep, timeout};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,6 +46,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const ATTEMPTS: u32 = 1;
 /// Timeout for releasing the Lease. The next leader does not depend on the release.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Minimum interval between checks of a leader's loops.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay after a failed attempt during a [`Takeover`]. The store is probably electing its own leader.
 const TAKEOVER_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Length of a term after which the loss of earlier ones is no problem any more.
@@ -67,9 +66,8 @@ pub struct LeaseConfig {
     /// Identity of this process. [`Elector::new`] adds a random part, so that each start of a process differs.
     pub identity: String,
     pub timing: LeaseTiming,
-    /// Lets this process take the Lease early. Set it only if the API server can reject every effect of a former
-    /// leader.
-    pub takeover: Option<Live<Takeover>>,
+    /// Lets this process take the Lease early, and hand it over.
+    pub seat: Option<Seat>,
     /// True if the previous holder of the lease is certainly gone and there is no other candidate, for example because
     /// this process holds a lock. It then takes the lease without waiting, but only once, because other candidates may
     /// start later.
@@ -94,17 +92,6 @@ impl Default for LeaseTiming {
     }
 }
 
-/// Information that lets a server's candidates take a Lease before it expires.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Takeover {
-    /// Replaces [`LeaseConfig::timing`].
-    pub timing: LeaseTiming,
-    /// The [identities](LeaseConfig::identity) of the hosts that have stopped responding.
-    pub silent_hosts: BTreeSet<String>,
-    /// True if this host is far from a majority of the hosts. Each write of its leader then takes long, so it resigns.
-    pub is_far: bool,
-}
-
 impl LeaseConfig {
     /// Creates a configuration with the default durations of Kubernetes.
     pub fn new(namespace: &str, name: &str, identity: &str) -> Self {
@@ -113,7 +100,7 @@ impl LeaseConfig {
             name: name.to_owned(),
             identity: identity.to_owned(),
             timing: LeaseTiming::default(),
-            takeover: None,
+            seat: None,
             sole: false,
         }
     }
@@ -142,8 +129,10 @@ impl Term {
 
 /// A candidate for leadership.
 pub struct Elector {
-    /// Client for the Lease, with short timeouts.
+    /// Client for the Lease, with connections of its own.
     client: Client,
+    /// That of the configuration, or one that no server knows.
+    seat: Seat,
     /// Client for the leader's own requests.
     unlimited: Client,
     config: LeaseConfig,
@@ -155,15 +144,9 @@ pub struct Elector {
     /// This process's host. A lease held by an earlier process on it is taken without waiting. Cleared after the first
     /// term, so that two hosts with the same name do not keep taking the Lease from each other.
     host: Option<String>,
-    /// Number of terms that this process has given up for lack of progress since its last healthy one.
-    stalls: u32,
-    /// True from the loss of a term until the other candidates have had their chance.
-    must_yield: bool,
     attempts: telemetry::Attempts,
     /// Records the end of each term, and each term that lasts.
     terms: telemetry::Attempts,
-    /// Fails while leaders keep resigning. It outlasts a term, because the next leader takes a while to notice a stall.
-    leaders: telemetry::Attempts,
 }
 
 /// A lease that this process holds.
@@ -175,11 +158,12 @@ pub(crate) struct HeldLease {
 }
 
 /// The reason why a term has ended.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TermEnd {
+#[derive(PartialEq, Eq)]
+enum TermEnd {
     Finished,
     Lost,
-    Stalled,
+    /// The server has named this successor.
+    HandedOver(String),
 }
 
 /// The function that starts the work of a term.
@@ -192,11 +176,9 @@ impl Elector {
         let host = Some(config.identity.clone());
         config.identity = format!("{}_{:016x}", config.identity, random.next_u64());
         let unlimited = client;
-        let client =
-            unlimited.with_own_connections().with_limits(REQUEST_TIMEOUT.min(config.timing.renew_deadline), ATTEMPTS);
-        let leaders = client.failures().attempts(format!("find a server that runs {} in time", config.name));
+        let client = unlimited.with_own_connections();
         Self {
-            leaders: leaders.with_patience(Duration::ZERO),
+            seat: config.seat.clone().unwrap_or_default(),
             attempts: client.failures().attempts(format!("take or renew the Lease {}", config.name)),
             terms: client.failures().attempts(format!("keep the Lease {}", config.name)).with_expiry(3 * STABLE_TERM),
             client,
@@ -206,8 +188,6 @@ impl Elector {
             origin: Instant::now(),
             observed: Observed::default(),
             floor: 0,
-            stalls: 0,
-            must_yield: false,
             host,
         }
     }
@@ -218,14 +198,14 @@ impl Elector {
     }
 
     /// Leads until `lead` completes or leadership is lost.
-    pub(crate) fn hold<'a>(&'a mut self, held: HeldLease, lead: Lead<'a>) -> BoxFuture<'a, TermEnd> {
+    pub(crate) fn hold<'a>(&'a mut self, held: HeldLease, lead: Lead<'a>) -> BoxFuture<'a, ()> {
         Box::pin(self.hold_inner(held, lead))
     }
 
-    async fn hold_inner(&mut self, mut held: HeldLease, lead: Lead<'_>) -> TermEnd {
+    async fn hold_inner(&mut self, mut held: HeldLease, lead: Lead<'_>) {
         let believing = LeadershipGuard::begin(&self.config, &held);
         // Only a leader whose late effects are refused may hand over while some of its work is stuck.
-        if self.config.takeover.is_some() {
+        if self.config.seat.is_some() {
             held.client = held.client.with_watchdog(&Watchdog::default());
         }
         let term = Term {
@@ -233,28 +213,51 @@ impl Elector {
             fence: held.fence.clone(),
             revision: revision_of(held.lease.resource_version()),
         };
-        let elected = Instant::now();
+        let (elected, seat) = (Instant::now(), self.seat.clone());
+        self.report(|standing| standing.leads = true);
         let ended = {
             let mut leading = lead(term);
             tokio::select! {
                 biased;
-                end = self.keep(&mut held) => end,
+                () = self.keep(&mut held) => TermEnd::Lost,
+                host = successor(&seat) => TermEnd::HandedOver(host),
                 () = &mut leading => TermEnd::Finished,
             }
         };
         drop(believing);
         self.floor = self.floor.max(held.fence.transitions.saturating_add(1));
-        if ended == TermEnd::Finished && elected.elapsed() < STABLE_TERM {
-            self.terms.failed("", &"the work of its leader keeps ending early; look for panics in this server's log");
+        match &ended {
+            TermEnd::Lost => {
+                let advice = "check the load, disks and network of the servers";
+                tracing::warn!(lease = self.config.name, "lost the leader lease; if this repeats, {advice}");
+                self.terms.failed("", &format!("it is lost again and again; {advice}"));
+            }
+            TermEnd::Finished => {
+                if elected.elapsed() < STABLE_TERM {
+                    let problem = "the work of its leader keeps ending early; look for panics in this server's log";
+                    self.terms.failed("", &problem);
+                }
+                self.release(held, None).await;
+            }
+            TermEnd::HandedOver(host) => {
+                sometimes!("a stalled leader resigns");
+                self.release(held, Some(host)).await;
+            }
         }
-        if ended == TermEnd::Lost {
-            let advice = "check the load, disks and network of the servers";
-            tracing::warn!(lease = self.config.name, "lost the leader lease; if this repeats, {advice}");
-            self.terms.failed("", &format!("it is lost again and again; {advice}"));
-        } else if let Ok(Err(error)) = timeout(RELEASE_TIMEOUT, self.release(held)).await {
-            tracing::debug!(lease = self.config.name, %error, "cannot release the leader lease");
-        }
-        ended
+        let failures = u32::from(ended != TermEnd::Finished);
+        self.report(|it| *it = Standing { failures: it.failures.wrapping_add(failures), ..Standing::default() });
+    }
+
+    fn report(&self, change: impl FnOnce(&mut Standing)) {
+        let mut standing = self.seat.standing.get();
+        change(&mut standing);
+        self.seat.standing.set(standing);
+    }
+
+    /// Returns the client for one request for the Lease.
+    fn client(&self) -> Client {
+        let limit = REQUEST_TIMEOUT + self.seat.takeover.get().stretch;
+        self.client.with_limits(limit.min(self.config.timing.renew_deadline), ATTEMPTS)
     }
 
     /// Waits until this process leads.
@@ -263,15 +266,14 @@ impl Elector {
     }
 
     async fn acquire_inner(&mut self) -> HeldLease {
-        let takeover = self.config.takeover.clone();
-        let unchanging = Live::default();
+        let seat = self.seat.clone();
         loop {
-            let changed = takeover.as_ref().unwrap_or(&unchanging).changed();
+            let changed = (seat.takeover.changed(), seat.placement.changed());
             self.refresh();
             let attempt = self.try_acquire().await;
             let has_failed = attempt.is_err();
             self.attempts.record(&attempt);
-            self.report_resignations(self.observed.lease.as_ref());
+            self.report(|it| *it = Standing { failures: it.failures, is_failing: has_failed, ..Standing::default() });
             match attempt {
                 Ok(Some(held)) => {
                     (self.config.sole, self.host) = (false, None);
@@ -295,46 +297,45 @@ impl Elector {
             };
             tokio::select! {
                 biased;
-                () = changed => {}
+                () = changed.0 => {}
+                () = changed.1 => {}
                 _ = timeout(left, self.pause()) => {}
             }
         }
     }
 
-    fn report_resignations(&self, lease: Option<&Lease>) {
-        let is_repeated = lease.map_or(0, resignation::stalled_terms) > 1;
-        self.leaders.record_for("", is_repeated.then_some("its leaders keep resigning; check their load and logs"));
-    }
-
     /// Applies the current state of the [`Takeover`].
     fn refresh(&mut self) {
-        if let Some(Takeover { timing, mut silent_hosts, .. }) = self.config.takeover.as_ref().map(Live::get) {
+        if self.config.seat.is_some() {
+            let Takeover { mut timing, stretch, mut silent_hosts } = self.seat.takeover.get();
             silent_hosts.extend(self.host.clone());
+            timing.duration += stretch;
+            timing.renew_deadline += stretch;
             (self.config.timing, self.observed.gone_hosts) = (timing, silent_hosts);
         }
     }
 
     async fn try_acquire(&mut self) -> Result<Option<HeldLease>, Error> {
-        let read = match self.client.get::<Lease>(&self.config.namespace, &self.config.name).await {
+        let read = match self.client().get::<Lease>(&self.config.namespace, &self.config.name).await {
             Ok(lease) => Some(lease),
             Err(error) if error.is_not_found() => None,
             Err(error) => return Err(error),
         };
         // Recorded only once the response has arrived: noticing a change late only makes this process wait longer.
         self.observed.see(read, self.origin.elapsed());
-        if self.must_yield && self.release_late_renewal().await? {
-            return Ok(None);
-        }
         let action = decide(&self.observed, self.origin.elapsed(), wall(), &self.config, self.floor);
         let (lease, create) = match action {
             Action::Create(lease) => (lease, true),
             Action::Take(lease) => (lease, false),
             Action::Wait(_) => return Ok(None),
         };
-        if self.stalls > 0 && self.client.servers().may_have_several() {
-            // If another candidate takes the Lease meanwhile, the write below conflicts.
-            sometimes!("a candidate that has stalled yields");
-            self.give_head_start(self.stalls).await;
+        if let Some(host) = self.seat.placement.get().preferred.filter(|_| !self.observed.is_urgent())
+            && let Some(free) = &self.observed.lease
+        {
+            sometimes!("a candidate passes a free lease to a better one");
+            let lease = self.client().update(&reserved(free, &host, &self.config, wall())).await?;
+            self.observed.see(Some(lease), self.origin.elapsed());
+            return Ok(None);
         }
         let fence = Fence {
             namespace: self.config.namespace.clone(),
@@ -343,7 +344,7 @@ impl Elector {
         };
         // The deadline counts from before the request, because the API server may apply it at any time after that.
         let belief = Arc::new(LeaderDeadline::new(Instant::now() + self.config.timing.renew_deadline));
-        let client = self.client.with_leader_deadline(&fence, belief.clone());
+        let client = self.client().with_leader_deadline(&fence, belief.clone());
         let lease = if create { client.create(&lease).await? } else { client.update(&lease).await? };
         if !belief.holds() {
             sometimes!("election answered too late");
@@ -354,70 +355,25 @@ impl Elector {
         Ok(Some(HeldLease { lease, fence, belief, client }))
     }
 
-    async fn give_head_start(&self, stalls: u32) {
-        let poll_interval = self.config.timing.retry_period * (10 + JITTER_TENTHS) / 10;
-        sleep(head_start(&self.observed, stalls, poll_interval)).await;
-    }
-
-    /// Releases the Lease of a lost term if a late renewal has kept it from the others, and returns whether it did.
-    async fn release_late_renewal(&mut self) -> Result<bool, Error> {
-        let lease = self.observed.own_unexpired_lease(self.origin.elapsed(), &self.config);
-        let Some(lease) = lease.map(|lease| released(lease, &self.config, wall())) else {
-            self.must_yield = false;
-            return Ok(false);
-        };
-        sometimes!("a leader that renewed too late releases its lease");
-        let lease = self.client.update(&lease).await?;
-        self.observed.see(Some(lease), self.origin.elapsed());
-        self.must_yield = false;
-        self.give_head_start(1).await;
-        Ok(true)
-    }
-
-    /// Renews the lease until leadership is lost, or the work has stalled.
-    fn keep<'a>(&'a mut self, held: &'a mut HeldLease) -> BoxFuture<'a, TermEnd> {
+    /// Renews the lease until leadership is lost.
+    fn keep<'a>(&'a mut self, held: &'a mut HeldLease) -> BoxFuture<'a, ()> {
         Box::pin(self.keep_inner(held))
     }
 
-    async fn keep_inner(&mut self, held: &mut HeldLease) -> TermEnd {
-        let mut checks = resignation::Checks::default();
+    async fn keep_inner(&mut self, held: &mut HeldLease) {
         let mut checked = Instant::now();
         let elected = checked;
-        let pace =
-            self.client.failures().attempts(format!("run {} in time", self.config.name)).with_patience(Duration::ZERO);
         loop {
-            self.refresh();
             let until = held.belief.until();
             // If a renewal took long, the next one has to come earlier.
             let wait = self.config.timing.retry_period.min((until - Instant::now()) / 2);
             sleep(wait).await;
-            if let Some(watchdog) = held.client.watchdog().filter(|_| checked.elapsed() >= resignation::CHECK_INTERVAL)
-            {
+            self.refresh();
+            if let Some(watchdog) = held.client.watchdog().filter(|_| checked.elapsed() >= CHECK_INTERVAL) {
                 checked = Instant::now();
-                let stall = watchdog.check().or_else(|| self.slow_network());
-                let must_resign = checks.must_resign(stall.as_ref().map_or(0, |it| it.missed), &mut held.lease);
-                self.report_resignations(Some(&held.lease));
-                if must_resign {
-                    sometimes!("a stalled leader resigns");
-                    let stalled = stall.map(|it| it.name);
-                    tracing::warn!(
-                        lease = self.config.name,
-                        stalled,
-                        "giving up the leader lease for lack of progress"
-                    );
-                    self.stalls = self.stalls.saturating_add(1);
-                    return TermEnd::Stalled;
-                }
-                if checks.is_healthy() {
-                    self.stalls = 0;
-                }
-                if !checks.is_slow() {
-                    pace.succeeded("");
-                } else if let Some(stall) = stall {
-                    pace.failed("", &format!("{} is slow or stuck; check the load of the servers", stall.name));
-                }
+                let stall = watchdog.check().map(|stall| (stall.name, CHECK_INTERVAL * stall.missed));
+                self.report(|standing| standing.stall = stall);
             }
-            forget_early_takeovers(&mut held.lease, elected.elapsed());
             if elected.elapsed() >= STABLE_TERM {
                 self.terms.succeeded("");
             }
@@ -425,28 +381,22 @@ impl Elector {
                 Ok(Ok(began)) => held.belief.set(began + self.config.timing.renew_deadline),
                 Ok(Err(Lost)) => {
                     sometimes!("leader finds its lease taken");
-                    return TermEnd::Lost;
+                    return;
                 }
                 Err(_) => {
                     sometimes!("leader could not renew in time");
-                    return TermEnd::Lost;
+                    return;
                 }
             }
         }
     }
 
-    /// Returns a late check while this host is far from the others.
-    fn slow_network(&self) -> Option<Stall> {
-        let is_far = self.config.takeover.as_ref()?.get().is_far;
-        is_far.then(|| Stall { name: "the network to the other servers".to_owned(), missed: 1 })
-    }
-
     /// Renews the lease once, with as many attempts as needed. Returns the start time of the successful attempt.
     async fn renew(&mut self, held: &mut HeldLease) -> Result<Instant, Lost> {
-        let client = self.client.with_leader_deadline(&held.fence, held.belief.clone());
         loop {
-            let began = Instant::now();
-            match client.update(&renewed(&held.lease, &self.config, wall())).await {
+            let client = self.client().with_leader_deadline(&held.fence, held.belief.clone());
+            let (began, renewal) = (Instant::now(), renewed(&held.lease, &self.config, wall()));
+            match client.update(&renewal).await {
                 Ok(lease) => {
                     self.observed.see(Some(lease.clone()), self.origin.elapsed());
                     held.lease = lease;
@@ -466,6 +416,9 @@ impl Elector {
                     }
                     let changed = lease.resource_version() != held.lease.resource_version();
                     held.lease = lease;
+                    if changed && held.lease.spec == renewal.spec {
+                        return Ok(began);
+                    }
                     if changed {
                         continue;
                     }
@@ -480,38 +433,45 @@ impl Elector {
         }
     }
 
-    /// Releases the Lease, unless another process has taken it.
-    async fn release(&mut self, held: HeldLease) -> Result<(), Error> {
-        let client = self.client.with_fence(held.fence.clone());
-        let mut lease = held.lease;
-        match client.update(&released(&lease, &self.config, wall())).await {
-            // A renewal that was in flight when the term ended may still have been applied.
-            Err(error) if error.is_conflict() => {
-                lease = client.get(&self.config.namespace, &self.config.name).await?;
-                if is_held(&lease, &self.config, &held.fence) {
-                    lease = client.update(&released(&lease, &self.config, wall())).await?;
+    /// Releases the Lease, or reserves it for a host, unless another process has taken it.
+    async fn release(&mut self, held: HeldLease, successor: Option<&str>) {
+        let (client, config) = (self.client().with_fence(held.fence.clone()), &self.config);
+        let free = |lease: &Lease| match successor {
+            Some(host) => reserved(lease, host, config, wall()),
+            None => released(lease, config, wall()),
+        };
+        let release = async {
+            match client.update(&free(&held.lease)).await {
+                // A renewal that was in flight when the term ended may still have been applied.
+                Err(error) if error.is_conflict() => {
+                    let lease = client.get(&config.namespace, &config.name).await?;
+                    if is_held(&lease, config, &held.fence) { client.update(&free(&lease)).await } else { Ok(lease) }
                 }
+                updated => updated,
             }
-            updated => lease = updated?,
+        };
+        match timeout(RELEASE_TIMEOUT + self.seat.takeover.get().stretch, release).await {
+            Ok(Ok(lease)) => self.observed.see(Some(lease), self.origin.elapsed()),
+            Ok(Err(error)) => tracing::debug!(lease = self.config.name, %error, "cannot release the leader lease"),
+            Err(_) => {}
         }
-        self.observed.see(Some(lease), self.origin.elapsed());
-        Ok(())
     }
 
-    /// Waits after a term. That gives other candidates a chance, and prevents a busy loop if the work fails at once.
-    pub(crate) async fn step_back(&mut self, end: TermEnd) {
-        if end == TermEnd::Lost && self.config.takeover.is_some() && self.client.servers().may_have_several() {
-            // The others wait for the Lease to expire, so a sick server would always retake it before them.
-            self.must_yield = true;
-            sleep(self.config.timing.duration.saturating_sub(self.config.timing.renew_deadline)).await;
-        }
-        self.pause().await;
-    }
-
-    /// Waits between two attempts to lead.
-    async fn pause(&mut self) {
+    /// Waits between two attempts to lead. After a term, that prevents a busy loop if the work fails at once.
+    pub(crate) async fn pause(&mut self) {
         let period = self.config.timing.retry_period;
         sleep(period + self.random.jitter(period * JITTER_TENTHS / 10)).await;
+    }
+}
+
+/// Waits until the server names a successor.
+async fn successor(seat: &Seat) -> String {
+    loop {
+        let changed = seat.placement.changed();
+        if let Some(host) = seat.placement.get().successor {
+            return host;
+        }
+        changed.await;
     }
 }
 

@@ -23,7 +23,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Timeout for connecting. A reachable host needs far less, and a dead one must not use up the request's timeout.
+/// Timeout for each round trip of connecting. A reachable host needs less, and a dead one must not use up the
+/// request's timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time after which an idle connection is closed, before servers or middleboxes drop it, which happens after minutes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -108,7 +109,11 @@ impl Dialer {
 
 /// Connects to the API server at `address`, secured as `tls` configures.
 pub(crate) async fn connect(address: &str, tls: &ClientTls) -> Result<TcpStream, String> {
-    let stream = match timeout(CONNECT_TIMEOUT, TcpStream::connect_secured(address, tls)).await {
+    let secured = match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+        Ok(Ok(stream)) => timeout(CONNECT_TIMEOUT, stream.secure_to(address, tls)).await,
+        failed => failed,
+    };
+    let stream = match secured {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) if is_outside_validity(&error) => {
             return Err(format!("{address}: {error}; compare the clock of this machine with the server's"));

@@ -48,8 +48,9 @@ pub struct Stall {
 }
 
 impl Watchdog {
-    /// The words that follow the name of a stalled loop in a Node's condition `Ready`.
-    pub const NO_PROGRESS: &str = "makes no progress";
+    /// The reason in the condition `Ready` of a Node whose agent has a stalled loop.
+    pub const STALLED: &str = "KubeletStalled";
+
     /// Begins to watch a loop. `name` stands for it in messages.
     pub fn watch(&self, name: &str) -> Progress {
         let watched = Arc::new(Mutex::new(Watched { name: name.to_owned(), unanswered: 0, waker: None }));

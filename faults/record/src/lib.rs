@@ -11,7 +11,7 @@
 //! version.
 
 use faults::matrix::MatrixCase;
-use faults::{Fault, Schedule, Simulators, Swarm};
+use faults::{Fault, FaultAction, Schedule, Simulators, Swarm};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -317,6 +317,17 @@ pub struct Config {
 }
 
 impl Config {
+    /// Returns the delay that a fault gives a host. A slow processor multiplies the usual slowdown of a server.
+    pub fn delay_ns(&self, what: &FaultAction, is_server: bool) -> Ns {
+        match (what, &self.cluster) {
+            (FaultAction::SlowCpu { target, times }, Some(cluster)) if is_server => {
+                let times = times.saturating_mul(cluster.size.cpu_slowdown);
+                FaultAction::SlowCpu { target: target.clone(), times }.delay_ns()
+            }
+            _ => what.delay_ns(),
+        }
+    }
+
     /// Returns true if the cluster has simulated users, apart from the probes.
     pub fn has_users(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.apps > 0)

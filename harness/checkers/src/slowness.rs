@@ -19,7 +19,7 @@ struct Delay {
 impl Slowness {
     pub(crate) fn new(record: &Record) -> Self {
         let delay = |injection: &Injection| {
-            let delay_ns = Some(record.action(injection)?.delay_ns()).filter(|delay_ns| *delay_ns > 0)?;
+            let delay_ns = Some(delay_ns(record, injection)).filter(|delay_ns| *delay_ns > 0)?;
             let until_ns = injection.until_ns + record.cluster.vantage.backoff_ns();
             Some(Delay { from_ns: injection.from_ns, until_ns, hosts: hosts(injection), delay_ns })
         };
@@ -47,6 +47,11 @@ impl Slowness {
     fn of(&self, hosts: &[Host]) -> impl Iterator<Item = &Delay> {
         self.0.iter().filter(|it| it.hosts.iter().any(|host| hosts.contains(host)))
     }
+}
+
+/// Returns the delay that a fault gives its hosts.
+pub(crate) fn delay_ns(record: &Record, injection: &Injection) -> Ns {
+    record.action(injection).map_or(0, |what| record.config.delay_ns(what, !injection.members.is_empty()))
 }
 
 /// Returns the hosts that a fault has hit.

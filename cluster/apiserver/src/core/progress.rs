@@ -2,7 +2,8 @@
 
 use super::Core;
 use crate::txn::pending::PendingTxn;
-use rt::time::{Instant, sleep, timeout};
+use health::Report;
+use rt::time::sleep;
 use rt::{Live, lock};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,16 +15,9 @@ use store::ClientError;
 pub const PACE_PATH: &str = "/seaworthy/pace";
 /// Delay before a step of a check is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Time and number of failed writes in a row that make a stall. An election fails writes for a shorter time.
-const FAILING_TIME: Duration = Duration::from_secs(3);
-const FAILING_WRITES: u32 = 3;
-/// Timeout of a write that tests whether writes still fail.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time after which failed writes are forgotten. A withdrawn server gets none from clients.
-const FAILURE_TTL: Duration = Duration::from_secs(20);
 
 /// A step of a check. A server makes progress if it completes all of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckStep {
     /// The store's leader confirms the newest revision, and the local store applies it.
     Store,
@@ -31,21 +25,18 @@ pub enum CheckStep {
     View,
     /// Watches can deliver it.
     Watches,
+    /// A write of this resource succeeds, after the last one has failed.
+    Writes(String),
 }
 
-/// A server's report to the others.
+/// A server's reports to the others, for each role that it can take.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pace {
-    /// The server's ID.
-    pub member: u64,
-    /// True if its checks are late, or its writes fail.
-    pub slow: bool,
-    /// Number of its checks. It stands still with the server's timers.
-    #[serde(default)]
+    /// Number of its reports. It stands still with the server's timers.
     pub checks: u64,
-    /// True if all other servers respond to it slowly.
-    #[serde(default)]
-    pub far: bool,
+    pub api: Option<Report>,
+    pub controllers: Option<Report>,
+    pub scheduler: Option<Report>,
 }
 
 /// The state of a server's checks.
@@ -54,29 +45,8 @@ pub(crate) struct Progress {
     pub(crate) pace: Mutex<Pace>,
     /// The reason why the server is withdrawn. Set only when it is withdrawn or returns.
     withdrawn: Live<Option<String>>,
-    /// The writes that have failed since the last successful one, by resource.
-    failures: Mutex<BTreeMap<String, Failures>>,
-}
-
-#[derive(Debug)]
-struct Failures {
-    /// A key among those of the resource that no object has.
-    unused_key: bytes::Bytes,
-    first: Instant,
-    last: Instant,
-    count: u32,
-}
-
-impl Failures {
-    fn is_lasting(&self) -> bool {
-        self.count >= FAILING_WRITES && self.last - self.first >= FAILING_TIME
-    }
-
-    /// Returns whether these failures still count. A server that has stayed in service recovers sooner, because a
-    /// server that is really stalled does not withdraw until another one works.
-    fn is_current(&self, now: Instant, is_withdrawn: bool) -> bool {
-        now - self.last < if self.is_lasting() && !is_withdrawn { FAILING_TIME } else { FAILURE_TTL }
-    }
+    /// The resources whose last write has failed, each with a key among its own that no object has.
+    failures: Mutex<BTreeMap<String, bytes::Bytes>>,
 }
 
 impl Progress {
@@ -101,16 +71,7 @@ impl Progress {
         match error {
             None | Some(ClientError::Refused(_)) => drop(failures.remove(&*resource.plural)),
             Some(ClientError::Unavailable(_) | ClientError::Unknown(_)) => {
-                let now = Instant::now();
-                let unused_key = crate::storage::keys::collection(resource, "").0;
-                let entry = failures.entry(resource.plural.to_string()).or_insert(Failures {
-                    unused_key,
-                    first: now,
-                    last: now,
-                    count: 0,
-                });
-                entry.last = now;
-                entry.count = entry.count.saturating_add(1);
+                failures.insert(resource.plural.to_string(), crate::storage::keys::collection(resource, "").0);
             }
         }
     }
@@ -130,42 +91,24 @@ impl Core {
             step.set(if self.store.latest().revision() < revision { CheckStep::View } else { CheckStep::Watches });
             sleep(RETRY_DELAY).await;
         }
-    }
-
-    /// Returns a resource whose writes keep failing, if there is one. Tries a write that changes nothing, so that the
-    /// server does not return to service while they would still fail.
-    pub async fn failing_writes(&self) -> Option<String> {
-        let is_withdrawn = self.progress.withdrawn().is_some();
-        let (resource, unused_key) = {
-            let mut failures = lock(&self.progress.failures);
-            failures.retain(|_, it| it.is_current(Instant::now(), is_withdrawn));
-            failures
-                .iter()
-                .find(|(_, it)| it.is_lasting())
-                .map(|(resource, it)| (resource.clone(), it.unused_key.clone()))?
-        };
-        let mut probe = PendingTxn::new();
-        probe.remove(unused_key);
-        if !matches!(timeout(PROBE_TIMEOUT, self.store.txn(probe.into_txn())).await, Ok(Ok(_))) {
-            lock(&self.progress.failures).entry(resource.clone()).and_modify(|it| it.last = Instant::now());
+        let failures = lock(&self.progress.failures).clone();
+        for (resource, unused_key) in failures {
+            step.set(CheckStep::Writes(resource.clone()));
+            while lock(&self.progress.failures).contains_key(&resource) {
+                // A withdrawn server gets no writes from clients, so it tries one that changes nothing.
+                let mut probe = PendingTxn::new();
+                probe.remove(unused_key.clone());
+                match self.store.txn(probe.into_txn()).await {
+                    Ok(_) | Err(ClientError::Refused(_)) => drop(lock(&self.progress.failures).remove(&resource)),
+                    Err(ClientError::Unavailable(_) | ClientError::Unknown(_)) => sleep(RETRY_DELAY).await,
+                }
+            }
         }
-        Some(resource)
     }
 
-    /// Forgets the failed writes, because an outage of the store explains them.
-    pub fn forget_failed_writes(&self) {
-        lock(&self.progress.failures).clear();
-    }
-
-    /// Sets the report to other servers.
-    pub fn set_pace(&self, member: u64, slow: bool) {
-        let mut pace = lock(&self.progress.pace);
-        *pace = Pace { member, slow, checks: pace.checks + 1, ..*pace };
-    }
-
-    /// Sets [`Pace::far`].
-    pub fn set_far(&self, far: bool) {
-        lock(&self.progress.pace).far = far;
+    /// Sets the reports to other servers.
+    pub fn set_pace(&self, pace: Pace) {
+        *lock(&self.progress.pace) = pace;
     }
 
     /// Withdraws the server for a reason, or returns it to service. A withdrawn server fails `/readyz`, sends no

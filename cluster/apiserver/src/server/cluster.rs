@@ -7,7 +7,7 @@
 //! | header `Seaworthy-Uptime` of a watch | milliseconds since this server started |
 //! | `GET /seaworthy/servers?known=HASH` | the addresses of all API servers once their hash differs; 204 on timeout |
 //! | `GET /seaworthy/heartbeats` | an empty line for each second in which this server makes progress |
-//! | `GET /seaworthy/pace` | whether this server is slow, for one that decides whether to withdraw |
+//! | `GET /seaworthy/pace` | the delay of this server in each role, for those that decide whether it is better |
 
 use crate::admission::dynamic::Reviews;
 use crate::connect::Upgraded;

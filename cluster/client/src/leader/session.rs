@@ -90,8 +90,8 @@ impl<V> LeaderHandle<V> {
                     self.unless_stopped(Pool::Background.scope(leading)).await;
                 })
             };
-            let end = elector.hold(held, Box::new(lead)).await;
-            self.unless_stopped(elector.step_back(end)).await;
+            elector.hold(held, Box::new(lead)).await;
+            self.unless_stopped(elector.pause()).await;
         }
     }
 

@@ -15,8 +15,10 @@ use crate::{Body, Index, Message, NONE, NodeId, ProposeError, Raft, Role, Term};
 impl Raft {
     pub(crate) fn tick_election(&mut self) {
         self.election_elapsed += 1;
-        let due = self.election_timeout.is_some_and(|timeout| self.election_elapsed >= timeout);
-        if !due {
+        // The random part grows too, because it must keep candidates apart for as long as an election takes.
+        let ticks = if self.awaits_votes { self.vote_ticks() } else { self.silence_ticks() };
+        let timeout = self.election_timeout.map(|timeout| timeout * ticks / self.config.election_ticks);
+        if timeout.is_none_or(|timeout| self.election_elapsed < timeout) {
             return;
         }
         if !self.voters.contains(self.config.id) {
@@ -31,10 +33,18 @@ impl Raft {
         }
     }
 
+    fn silence_ticks(&self) -> u32 {
+        self.config.election_ticks + self.stretch.message_ticks
+    }
+
+    fn vote_ticks(&self) -> u32 {
+        self.config.election_ticks + self.stretch.disk_ticks
+    }
+
     pub(crate) fn tick_leader(&mut self) {
         self.election_elapsed += 1;
         self.heartbeat_elapsed += 1;
-        if self.election_elapsed >= self.config.election_ticks {
+        if self.election_elapsed >= self.silence_ticks() {
             self.election_elapsed = 0;
             if !self.take_quorum_heard() {
                 mark::sometimes!("check-quorum stepped down");
@@ -43,7 +53,7 @@ impl Raft {
         }
         if self.transferee != NONE {
             self.transfer_elapsed += 1;
-            if self.transfer_elapsed >= self.config.election_ticks {
+            if self.transfer_elapsed >= self.vote_ticks() {
                 mark::sometimes!("leadership transfer given up");
                 self.transferee = NONE;
             }
@@ -83,6 +93,7 @@ impl Raft {
     fn campaign(&mut self, transfer: bool) {
         self.reset(NONE);
         self.role = Role::Candidate;
+        self.awaits_votes = true;
         self.term += 1;
         self.vote = self.config.id;
         let (last_index, last_term) = (self.log.last_index(), self.log.last_term());
@@ -122,13 +133,14 @@ impl Raft {
             | Body::ReadIndex { .. } => NONE,
         };
         self.become_follower(term, leader);
+        self.awaits_votes = leader == NONE;
         true
     }
 
     /// Returns whether a leader was heard from so recently that no other may be elected. Otherwise a member with a bad
     /// connection could depose a leader that serves all others.
     fn is_leased(&self) -> bool {
-        self.leader != NONE && self.election_elapsed < self.config.election_ticks
+        self.leader != NONE && self.election_elapsed < self.silence_ticks()
     }
 
     /// Handles a message with an older term. It has no effect, but some senders are notified of the newer term: a
@@ -196,6 +208,7 @@ impl Raft {
         if granted {
             mark::sometimes!("vote granted");
             self.vote = from;
+            self.awaits_votes = true;
             self.election_elapsed = 0;
         }
         self.send_after_persist(from, Body::VoteReply { granted });
@@ -269,6 +282,7 @@ impl Raft {
         self.leader = leader;
         self.election_elapsed = 0;
         self.election_timeout = None;
+        self.awaits_votes = false;
         self.heartbeat_elapsed = 0;
         self.transferee = NONE;
         self.transfer_elapsed = 0;

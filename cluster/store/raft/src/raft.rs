@@ -9,7 +9,7 @@ use crate::quorum::Voters;
 use crate::read::Reads;
 use crate::{
     Body, CommitAdvance, Config, Contradiction, HardState, Index, Message, NONE, NodeId, PeerStatus, ProposeError,
-    ReadState, Ready, Restored, Role, SnapshotMeta, Status, Term,
+    ReadState, Ready, Restored, Role, SnapshotMeta, Status, Stretch, Term,
 };
 
 /// A member of a Raft cluster. The crate's documentation describes how to drive it.
@@ -29,6 +29,9 @@ pub struct Raft {
     pub(crate) election_elapsed: u32,
     /// Ticks without a leader after which to campaign. Drawn at random at the next tick if `None`.
     pub(crate) election_timeout: Option<u32>,
+    pub(crate) stretch: Stretch,
+    /// True from the start of a term, or from a vote in it, until a leader is known or the election has timed out.
+    pub(crate) awaits_votes: bool,
     pub(crate) heartbeat_elapsed: u32,
     /// Member to which this leader transfers leadership, and the number of ticks since the transfer began.
     pub(crate) transferee: NodeId,
@@ -75,6 +78,8 @@ impl Raft {
             log,
             election_elapsed: 0,
             election_timeout: None,
+            stretch: Stretch::default(),
+            awaits_votes: false,
             heartbeat_elapsed: 0,
             transferee: NONE,
             transfer_elapsed: 0,
@@ -106,6 +111,11 @@ impl Raft {
         }
     }
 
+    /// Lengthens or shortens the timeouts, also those that are running.
+    pub fn set_stretch(&mut self, stretch: Stretch) {
+        self.stretch = stretch;
+    }
+
     /// Processes a message from another member. The sender may be unknown: it can have joined in an entry that has not
     /// arrived here. Pass a [`Body::Snapshot`] only once its bytes have arrived.
     pub fn step(&mut self, message: Message) {
@@ -114,7 +124,7 @@ impl Raft {
             return;
         }
         match body {
-            Body::Propose { data } => self.step_propose(from, data),
+            Body::Propose { data } => self.step_propose(from, term, data),
             Body::ReadIndex { context } => self.step_read_index(from, context),
             body if term < self.term => self.handle_older_term(from, &body),
             body => {
@@ -175,8 +185,8 @@ impl Raft {
     }
 
     /// Appends `data`, which must not be empty, if this member leads, or forwards it to the known leader. `Ok` is not a
-    /// guarantee: only [`Ready::committed`] shows that a proposal is committed. A forwarded proposal may be lost, and
-    /// if the caller retries it, it may be committed twice.
+    /// guarantee: only [`Ready::committed`] shows that a proposal is committed. Its entry can only have the current
+    /// term, so it is certainly lost if an entry of a later term is committed first.
     ///
     /// # Errors
     /// See [`ProposeError`]. The proposal certainly has no effect.
@@ -189,16 +199,13 @@ impl Raft {
             return Err(ProposeError::NoLeader);
         }
         mark::sometimes!("proposal forwarded");
-        self.forward(Body::Propose { data });
+        self.send(self.leader, Body::Propose { data });
         Ok(())
     }
 
     /// Returns the next work for the caller. Call it until it returns `None`.
     pub fn ready(&mut self) -> Option<Ready> {
-        if self.role == Role::Leader {
-            self.begin_read_round();
-            self.send_appends();
-        }
+        self.replicate();
         let hard_state = HardState { term: self.term, vote: self.vote, commit: self.log.durable_commit() };
         let lead = (self.role, self.term, self.leader);
         let nothing = hard_state == self.told_hard_state
@@ -238,6 +245,20 @@ impl Raft {
             ready.messages.append(&mut ready.messages_after_persist);
         }
         Some(ready)
+    }
+
+    /// Returns the messages that wait for no disk. Call it instead of [`Raft::ready`] while the disk takes no more
+    /// work, so that a slow disk does not silence its member.
+    pub fn take_messages(&mut self) -> Vec<Message> {
+        self.replicate();
+        std::mem::take(&mut self.messages)
+    }
+
+    fn replicate(&mut self) {
+        if self.role == Role::Leader {
+            self.begin_read_round();
+            self.send_appends();
+        }
     }
 
     /// Records that Ready `number` and all before it are durable.

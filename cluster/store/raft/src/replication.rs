@@ -26,8 +26,8 @@ impl Raft {
     }
 
     /// Handles a proposal that another member forwarded. Drops it if it cannot be accepted, and its proposer times out.
-    pub(crate) fn step_propose(&mut self, from: NodeId, data: Bytes) {
-        if data.is_empty() {
+    pub(crate) fn step_propose(&mut self, from: NodeId, term: Term, data: Bytes) {
+        if data.is_empty() || (term != 0 && (term, Role::Leader) != (self.term, self.role)) {
             return;
         }
         if self.role == Role::Leader {

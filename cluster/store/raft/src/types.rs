@@ -69,7 +69,8 @@ pub struct Message {
     /// Id of the receiver.
     pub to: NodeId,
     /// The sender's term. For [`Body::PreVote`] and a granted [`Body::PreVoteReply`], the term in which the sender of
-    /// the pre-vote would campaign. 0 for [`Body::Propose`] and [`Body::ReadIndex`], which belong to no term.
+    /// the pre-vote would campaign. 0 for [`Body::ReadIndex`], which belongs to no term. A [`Body::Propose`] is
+    /// appended only in its term, or in any if that is 0, as release 3029a798 sends it.
     pub term: Term,
     pub body: Body,
 }
@@ -354,6 +355,15 @@ pub enum Contradiction {
     LostEntries,
     /// The leader lacks an entry that is committed here.
     OtherHistory,
+}
+
+/// The measured times, in ticks, by which timeouts are longer than [`Config::election_ticks`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stretch {
+    /// For timeouts that wait only for messages: the time in which a majority responds.
+    pub message_ticks: u32,
+    /// For those of votes and transfers, which also wait for the disks of two members in turn.
+    pub disk_ticks: u32,
 }
 
 /// Reason for refusing a proposal. The proposal certainly has no effect; try again later.

@@ -21,6 +21,7 @@ use crate::divergence::{self, RecentHashes};
 use crate::roster::plan::DOWN_TIMEOUT;
 use raft::{NONE, NodeId};
 use rt::task::AbortOnDrop;
+use rt::time::Instant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -33,12 +34,6 @@ const OVERDUE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between surveys, each of which opens a connection to every member.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Time without a message after which the leader reports a member as silent: ten heartbeats.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Time that a new leader waits for responses to its first heartbeats before it reports a member as silent.
-const NEW_LEADER_GRACE_PERIOD: Duration = Duration::from_millis(500);
-
 /// The last known state of the other members.
 #[derive(Default)]
 pub struct Contacts {
@@ -47,8 +42,6 @@ pub struct Contacts {
     /// Time until the next round of reports. Zero when the links need an update.
     pub report_in: Duration,
     survey_in: Duration,
-    /// Time for which this member has led; zero if it does not.
-    led: Duration,
     survey: Option<AbortOnDrop<()>>,
     succession: survey::Succession,
     /// The task that tells other members that their reports are overdue.
@@ -120,11 +113,8 @@ impl MemberLoop {
         }
         contacts.report_in = contacts.report_in.saturating_sub(TICK);
         contacts.survey_in = contacts.survey_in.saturating_sub(TICK);
-        contacts.led = if self.raft.leader() == self.id { contacts.led + TICK } else { Duration::ZERO };
-        let silent = contacts
-            .members
-            .iter()
-            .filter(|(_, it)| contacts.led >= NEW_LEADER_GRACE_PERIOD && it.silence >= SILENCE_TIMEOUT);
+        let leads = self.raft.leader() == self.id;
+        let silent = contacts.members.iter().filter(|(id, it)| leads && self.pace.accuses(**id, it.silence));
         self.shared.health().silent = silent.map(|(id, _)| *id).collect();
         if self.raft.leader() != NONE {
             contacts.succession.led();
@@ -225,7 +215,7 @@ impl MemberLoop {
             mark::sometimes!("a member learns that its clock stands still");
             tracing::warn!("the clock of this member stands still; check the clock source of its machine");
         }
-        self.raft.transfer_leadership(from);
+        self.hand_over_if_late(self.pace.at(Instant::now()), Duration::MAX, Some(from));
     }
 
     pub(super) fn reported(&mut self, from: NodeId, report: Report) {

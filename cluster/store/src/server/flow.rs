@@ -3,6 +3,9 @@
 use crate::types::{ClientError, RangeRequest, RefusedKind, Request, RequestOp, TxnRequest};
 use raft::{NONE, NodeId};
 
+/// The reason why a request does not wait for a leader.
+pub const LEFT_OUT: &str = "no leader is known";
+
 /// The path of a request through the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
@@ -25,6 +28,8 @@ pub struct RoutingState {
     pub id: NodeId,
     /// The leader as far as this member knows, or [`NONE`].
     pub leader: NodeId,
+    /// It reaches no leader, and other members would do better. Otherwise reads and writes wait for the next one.
+    pub is_left_out: bool,
     /// The quota or the disk is full.
     pub out_of_space: bool,
     /// The member is shutting down.
@@ -47,8 +52,8 @@ pub fn route(request: &Request, state: RoutingState) -> Result<Route, ClientErro
     if state.closing {
         return Err(unavailable("this member is shutting down"));
     }
-    if state.leader == NONE {
-        return Err(unavailable("no leader is known"));
+    if state.is_left_out || (state.leader == NONE && way == RequestClass::Lessor) {
+        return Err(unavailable(LEFT_OUT));
     }
     match way {
         RequestClass::Local => Ok(Route::Local),
@@ -121,6 +126,7 @@ mod tests {
         let state = RoutingState {
             id: 1,
             leader: if has("leaderless") { NONE } else { 1 + u64::from(has("follower")) },
+            is_left_out: has("leaderless") && !has("electing"),
             out_of_space: has("full"),
             closing: has("closing"),
             proposals_have_room: !has("writes"),

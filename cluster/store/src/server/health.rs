@@ -1,5 +1,6 @@
 //! Health and metrics of a member and its cluster, for operators.
 
+use super::Delays;
 use crate::roster::MemberAddress;
 use raft::{Index, NodeId};
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,7 @@ pub struct Health {
     pub addresses: BTreeMap<NodeId, MemberAddress>,
     /// The members whose state hash differed from this member's at the same index.
     pub diverged: Vec<NodeId>,
-    /// The members that have not responded to this one for seconds. Empty unless it is the leader.
+    /// The members that have not responded to this one for seconds. Empty unless it leads, and is not late itself.
     pub silent: Vec<NodeId>,
     /// Time since the last message of each other member. Followers send each other only reports.
     pub silences: BTreeMap<NodeId, Duration>,
@@ -24,6 +25,7 @@ pub struct Health {
     /// Number of times that this process has found a leader.
     pub leader_changes: u64,
     pub syncs: SyncTimes,
+    pub delays: Delays,
 }
 
 /// The progress and space of one member.

@@ -2,11 +2,12 @@
 
 use super::StopReason;
 use super::peer::inquiry::{Inquiry, Replies, Reply};
-use super::peer::{Frame, Links, Report};
+use super::peer::{Frame, Links, Pong, Report};
 use super::snapshot_transfer::Received;
 use crate::protocol::{ToClient, ToClientBody};
 use crate::types::{ClientError, Request, Response};
 use raft::{NodeId, SnapshotMeta};
+use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
 /// Maximum number of queued inputs of the loop. While the queue is full, connections are not read.
@@ -39,6 +40,9 @@ pub enum Input {
     },
     /// A report of another member.
     Report(NodeId, Box<Report>),
+    /// A ping of another member, with the time on its clock.
+    Ping(NodeId, Duration),
+    Pong(NodeId, Box<Pong>),
     /// An inquiry, and the recipient of the reply.
     Inquiry(Inquiry, oneshot::Sender<Reply>),
     /// The replies to this member's survey.

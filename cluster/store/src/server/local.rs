@@ -12,8 +12,8 @@
 
 use super::flow::unavailable;
 use super::input::{Input, ReplyTo};
-use super::shared::{DiskState, MemberState};
-use super::{Health, Member, MemberView};
+use super::shared::MemberState;
+use super::{Delays, Health, Member, MemberView};
 use crate::format::Format;
 use crate::mvcc::Tree;
 use crate::roster::Roster;
@@ -24,6 +24,7 @@ use rt::task::BoxFuture;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::sync::{mpsc, oneshot};
 
 /// A handle on a member of this process. Clones refer to the same member; a handle may outlive it.
@@ -123,13 +124,13 @@ impl Local {
 
     /// Returns the reason why this member cannot serve reads and writes now.
     pub fn unready(&self) -> Option<String> {
-        let why = match self.shared.disk() {
-            _ if self.inbox.is_closed() => Some("the member has stopped"),
-            _ if self.shared.is_clock_frozen.get() => Some("its clock stands still"),
-            DiskState::Full => Some("the disk is full"),
-            DiskState::Stalled => Some("the disk does not complete writes"),
-            DiskState::Working => (!self.shared.has_leader()).then_some("no leader is known"),
-        };
+        let problems = [
+            (self.inbox.is_closed(), "the member has stopped"),
+            (self.shared.is_clock_frozen.get(), "its clock stands still"),
+            (self.shared.is_disk_full.load(Ordering::Relaxed), "the disk is full"),
+            (!self.shared.has_leader(), "no leader is known"),
+        ];
+        let why = problems.into_iter().find_map(|(holds, why)| holds.then_some(why));
         self.shared.loss().or(self.joining()).or(why.map(str::to_owned))
     }
 
@@ -158,6 +159,11 @@ impl Local {
     /// Returns [`Health::silent`], at a fraction of the cost.
     pub fn silent_members(&self) -> Vec<u64> {
         self.shared.health().silent.clone()
+    }
+
+    /// Returns [`Health::delays`], at a fraction of the cost.
+    pub fn delays(&self) -> Delays {
+        self.shared.health().delays
     }
 
     /// Returns this member's current tree, which may lag behind the leader but never goes back in time.

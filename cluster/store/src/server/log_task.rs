@@ -14,6 +14,7 @@ use super::lost_files::Files;
 use super::peer::{Frame, Links};
 use super::purge::{self, LogStep};
 use crate::wal::{SPACE_RETRY, Wal, WalError};
+use health::Gauge;
 use raft::{Entry, HardState, Index, Message, SnapshotMeta};
 use rt::time::{Instant, sleep, sleep_until};
 use std::collections::VecDeque;
@@ -68,7 +69,10 @@ pub enum Work {
 pub struct LogQueue {
     work: mpsc::Sender<Work>,
     /// Numbers of the queued jobs that are not yet durable, each with the time at which it was queued.
-    queued: VecDeque<(u64, Instant)>,
+    queued: VecDeque<(u64, Duration)>,
+    /// The time that jobs take to become durable, and the time at which the last one did.
+    syncs: Gauge,
+    synced_at: Duration,
     /// A hard state in which only the commit index changed. It is written together with the next job.
     lazy: Option<HardState>,
     has_space: bool,
@@ -82,7 +86,19 @@ impl LogQueue {
     /// Creates a queue. Returns its other end for the [`LogTask`].
     pub fn new() -> (Self, mpsc::Receiver<Work>) {
         let (work, receiver) = mpsc::channel(QUEUE_CAPACITY);
-        (Self { work, queued: VecDeque::new(), lazy: None, has_space: true, newest: None, idle_ticks: None }, receiver)
+        (
+            Self {
+                work,
+                queued: VecDeque::new(),
+                syncs: Gauge::default(),
+                synced_at: Duration::ZERO,
+                lazy: None,
+                has_space: true,
+                newest: None,
+                idle_ticks: None,
+            },
+            receiver,
+        )
     }
 
     /// Returns whether another Ready may be taken from Raft.
@@ -91,7 +107,7 @@ impl LogQueue {
     }
 
     /// Queues the job of a Ready. To be called for each Ready, in order, and only if [`Self::has_room`].
-    pub fn push(&mut self, job: Job, must_persist: bool, now: Instant) {
+    pub fn push(&mut self, job: Job, must_persist: bool, now: Duration) {
         self.newest = job.hard_state.map(|state| (job.number, state)).or(self.newest);
         self.lazy = job.hard_state.or(self.lazy);
         if !must_persist && job.messages.is_empty() {
@@ -99,6 +115,7 @@ impl LogQueue {
         }
         self.idle_ticks = Some(0);
         self.queued.push_back((job.number, now));
+        self.syncs.begin(now);
         let job = Job { hard_state: self.lazy.take(), ..job };
         // If the queue is closed, the disk has failed, and the loop is about to be notified.
         if let Err(TrySendError::Full(_)) = self.work.try_send(Work::Job(job)) {
@@ -145,13 +162,19 @@ impl LogQueue {
     }
 
     /// Removes the jobs up to Ready `number` from the queue: they are durable.
-    pub fn persisted(&mut self, number: u64) {
+    pub fn persisted(&mut self, number: u64, now: Duration) {
+        let Some((_, queued_at)) = self.queued.pop_front_if(|(first, _)| *first <= number) else { return };
         while self.queued.pop_front_if(|(first, _)| *first <= number).is_some() {}
+        self.syncs.finish(queued_at, now);
+        self.synced_at = now;
+        self.queued.front().into_iter().for_each(|(_, queued_at)| self.syncs.begin(*queued_at));
     }
 
-    /// Returns the time since which the oldest queued job has been waiting to become durable.
-    pub fn waiting_since(&self) -> Option<Instant> {
-        self.queued.front().map(|(_, since)| *since)
+    /// Returns the time that a job takes. On an idle log, the last one counts only for as long again as it took,
+    /// because no other would show that the disk has recovered.
+    pub fn delay(&self, now: Duration) -> Duration {
+        let is_outdated = self.queued.is_empty() && now > self.synced_at + self.syncs.last();
+        if is_outdated { Duration::ZERO } else { self.syncs.delay(now) }
     }
 
     /// Returns whether the disk has space for requests that need more of it.

@@ -18,20 +18,20 @@
 //! (`tests/integration/member.rs`: `acknowledged_writes_survive_total_power_loss`).
 
 use super::contacts::Contacts;
-use super::handover::Handover;
 use super::input::{Input, ReplyTo};
 use super::log_task::{Job, LogQueue};
+use super::pace::Pace;
 use super::peer::{Frame, Links};
 use super::pending::Pending;
+use super::proposals::Proposed;
 use super::read_queue::ReadQueue;
 use super::requests::{INTERNAL_REQUEST_ID, Proposal, Read};
-use super::shared::{DiskState, MemberState, RaftStatus};
+use super::shared::{MemberState, RaftStatus};
 use super::snapshots::Snapshots;
 use super::{MemberConfig, Refusal, StopReason, flow};
 use crate::command::{Action, Command};
 use crate::format::Format;
 use crate::lease::Lessor;
-use crate::roster::plan::DOWN_TIMEOUT;
 use crate::roster::{Roster, RosterEntry};
 use crate::state::{Applied, Outcome, StateMachine};
 use crate::types::{ClientError, Response};
@@ -42,6 +42,7 @@ use rt::time::{Instant, sleep_until};
 use std::collections::VecDeque;
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -49,16 +50,15 @@ use tokio::sync::mpsc;
 /// member rarely wakes up.
 pub const TICK: Duration = Duration::from_millis(100);
 
-/// Timeout of a request, equal to the default timeout of clients.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of a request on quick disks and links, equal to the default timeout of clients.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Lower and upper limit of the size of entries kept before a snapshot for followers that lag slightly, in bytes.
 /// Between the limits it is a quarter of the state's size, because such followers would otherwise need the whole state.
 const CATCH_UP_BYTES: (u64, u64) = (4 << 20, 32 << 20);
 
-/// Maximum time that requests in progress wait after an election. By then, the requests that reached the new leader's
-/// log are committed; the others were lost with the old leader or with the connection to it.
-const POST_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// Interval at which an announcement is repeated until it is in the log.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of inputs processed before their effects are carried out: enough to share a log write and a round of
 /// messages, few enough that none of them waits long.
@@ -66,13 +66,6 @@ const MAX_BATCH: usize = 128;
 
 /// Time that a graceful stop waits for requests in progress and for another leader.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Time without a durable write after which a leader transfers leadership. Its followers still let it commit, but it
-/// can neither apply nor respond. One election timeout.
-const STALL_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Time without a durable write after which a member is not ready. A busy disk takes less.
-const UNREADY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Number of entries after which a member records again how far its log reaches. It costs one entry.
 const REACHED_INTERVAL: Index = 256;
@@ -100,7 +93,7 @@ pub struct MemberLoop {
     pub(super) log: LogQueue,
     pub(super) snapshots: Snapshots,
     /// Proposals in progress.
-    pub(super) pending: Pending<Proposal>,
+    pub(super) pending: Pending<Proposed>,
     /// Reads in progress, and other requests that wait for leadership to be confirmed.
     pub(super) reads: ReadQueue<Read>,
     /// Requests forwarded to the leader.
@@ -112,7 +105,7 @@ pub struct MemberLoop {
     leading: Option<Term>,
     /// Start of a graceful stop.
     closing: Option<Instant>,
-    handover: Handover,
+    pub(super) pace: Pace,
     stopped: Option<StopReason>,
 }
 
@@ -162,7 +155,7 @@ impl MemberLoop {
             announces_at: Instant::now(),
             leading: None,
             closing: None,
-            handover: Handover::default(),
+            pace: Pace::new(),
             stopped: None,
         };
         member.record_hash();
@@ -191,7 +184,6 @@ impl MemberLoop {
                 () = &mut alarm => {
                     let now = Instant::now();
                     self.tick(now);
-                    self.hand_over_if_slow(now - alarm.deadline());
                     // Ticks missed while the process was suspended are skipped: it could not receive messages from the
                     // leader meanwhile.
                     alarm = sleep_until((alarm.deadline() + TICK).max(now));
@@ -229,6 +221,8 @@ impl MemberLoop {
             }
             Input::Request { request, to, from_reserve } => self.request(request, to, from_reserve, now),
             Input::Report(from, report) => self.reported(from, *report),
+            Input::Ping(from, sent) => self.on_ping(from, sent),
+            Input::Pong(from, pong) => self.on_pong(from, *pong, now),
             Input::Inquiry(inquiry, to) => drop(to.send(self.on_inquiry(inquiry))),
             Input::Surveyed(replies) => self.on_survey_replies(&replies),
             Input::Forwarded { from, id, request } => self.on_forwarded_request(from, id, request, now),
@@ -238,7 +232,7 @@ impl MemberLoop {
                 }
             }
             Input::Persisted(number) => {
-                self.log.persisted(number);
+                self.log.persisted(number, self.pace.at(now));
                 self.raft.persisted(number);
             }
             Input::LogSpace(enough) => self.log.set_space(enough),
@@ -265,15 +259,22 @@ impl MemberLoop {
 
     /// Processes a timer tick, at least 100 ms after the previous one.
     fn tick(&mut self, now: Instant) {
+        self.tick_pace(now);
         self.raft.tick(self.random.next_u64());
-        for proposal in self.pending.expire(now) {
-            self.abandon_proposal(proposal, "it was not committed in time");
-        }
-        for to in self.forwarded.expire(now) {
+        // A request may wait for an election, for the new leader's first entry, and for its own.
+        let stretch = 3 * self.pace.delays.stretch;
+        self.expire_proposals(now, stretch);
+        self.resend_proposals();
+        for to in self.forwarded.expire(now, stretch) {
             self.respond(to, Err(ClientError::Unknown("the leader did not answer in time".to_owned())));
         }
-        for read in self.reads.expire(now) {
+        for read in self.reads.expire(now, stretch) {
             self.fail_read(read, "leadership was not confirmed in time");
+        }
+        if self.is_left_out() {
+            for read in self.reads.take_unconfirmed() {
+                self.fail_read(read, flow::LEFT_OUT);
+            }
         }
         self.reads.retry(now, false);
         self.propose_due(now);
@@ -283,31 +284,9 @@ impl MemberLoop {
         self.log.tick();
         let backlog = self.snapshots.backlog(&self.shared.state());
         *rt::lock(&self.shared.backlog) = super::Backlog { proposals: self.pending.count(), ..backlog };
-        let waiting = self.log.waiting_since().map(|since| now - since).unwrap_or_default();
-        self.shared.set_disk(match (self.log.has_space(), waiting > UNREADY_TIMEOUT) {
-            (false, _) => DiskState::Full,
-            (true, true) => DiskState::Stalled,
-            (true, false) => DiskState::Working,
-        });
-        if self.raft.role() == Role::Leader && waiting > STALL_TIMEOUT {
-            mark::sometimes!("leader with a stalled disk hands over");
-            self.raft.transfer_leadership(NONE);
-        }
+        self.shared.is_disk_full.store(!self.log.has_space(), Ordering::Relaxed);
         if let Some(since) = self.closing {
             self.close(since, now);
-        }
-    }
-
-    /// Transfers leadership if this member is too slow. `delay` is the time by which the current tick is late.
-    fn hand_over_if_slow(&mut self, delay: Duration) {
-        let voters = self.raft.voters();
-        let is_heard = |id: &&NodeId| self.contacts.members.get(id).is_some_and(|it| it.silence < DOWN_TIMEOUT);
-        let is_dispensable =
-            self.raft.role() == Role::Leader && 2 * voters.iter().filter(is_heard).count() > voters.len();
-        let skipped = u32::try_from(delay.as_millis() / TICK.as_millis()).unwrap_or(u32::MAX);
-        if self.handover.tick(is_dispensable.then(|| self.raft.last_index()), self.shared.applied(), skipped) {
-            mark::sometimes!("a slow leader hands over");
-            self.raft.transfer_leadership(NONE);
         }
     }
 
@@ -321,6 +300,10 @@ impl MemberLoop {
             // Work that cannot be queued for the log stays in Raft, which then applies backpressure. The leader can
             // still change meanwhile.
             if !self.log.has_room() {
+                // A member without space stays silent, or the leader would keep sending it snapshots.
+                if self.log.has_space() {
+                    self.raft.take_messages().into_iter().for_each(|message| self.send(message));
+                }
                 self.publish_raft_status();
                 break;
             }
@@ -355,6 +338,7 @@ impl MemberLoop {
             return self.stop(reason);
         }
         if ready.snapshot.is_some() {
+            self.on_entries_skipped();
             self.record_hash();
             self.follow_roster();
         }
@@ -367,7 +351,7 @@ impl MemberLoop {
                 messages: ready.messages_after_persist,
             },
             ready.must_persist,
-            now,
+            self.pace.at(now),
         );
         for state in ready.read_states {
             self.reads.confirm(state.context, state.index);
@@ -406,16 +390,12 @@ impl MemberLoop {
         } else if self.shared.has_leader() {
             tracing::warn!(member = self.id, term, "no leader");
         }
-        if leader == NONE {
-            // A round started at the old leader may never complete, and there is no other leader to query.
-            for read in self.reads.take_unconfirmed() {
-                self.fail_read(read, "the leader was lost");
-            }
-        } else {
+        if leader != NONE {
             self.shared.health().leader_changes += 1;
             self.reads.retry(now, true);
-            self.pending.leader_changed(now + POST_ELECTION_TIMEOUT);
-            self.forwarded.leader_changed(now + POST_ELECTION_TIMEOUT);
+            for to in self.forwarded.take_all() {
+                self.respond(to, Err(ClientError::Unknown("leadership changed".to_owned())));
+            }
         }
     }
 
@@ -426,6 +406,7 @@ impl MemberLoop {
         let mut done: Vec<Applied> = Vec::with_capacity(committed.len());
         let mut state = shared.state_mut();
         let compacted = state.tree().compacted();
+        let mut begun_term = None;
         for entry in committed {
             match apply_one(&mut state, &entry, self.config.format) {
                 Ok(Some(applied)) => {
@@ -441,10 +422,7 @@ impl MemberLoop {
                     if self.leading == Some(entry.term) {
                         self.lessor.promote(entry.term, state.leases(), now);
                     }
-                    // So older proposals are lost, unless a leader that has handed over is still forwarding them.
-                    if entry.term == self.raft.term() {
-                        self.pending.shorten_deadlines(now + TICK);
-                    }
+                    begun_term = Some(entry.term);
                 }
                 Err(reason) => {
                     drop(state);
@@ -466,12 +444,15 @@ impl MemberLoop {
         for applied in done {
             self.applied(applied, now);
         }
+        if let Some(term) = begun_term {
+            self.on_term_applied(term);
+        }
     }
 
     /// Responds to the request that led to this entry, if this process proposed it.
     fn applied(&mut self, applied: Applied, now: Instant) {
-        let Some(proposal) = self.pending.take(applied.request) else { return };
-        match proposal {
+        let Some(proposed) = self.pending.take(applied.request) else { return };
+        match proposed.proposal {
             Proposal::Request(to) => match applied.outcome {
                 Outcome::Response(response) => self.respond(to, Ok(response)),
                 Outcome::Refused(kind) => self.respond(to, Err(ClientError::Refused(kind))),
@@ -480,16 +461,6 @@ impl MemberLoop {
                 }
             },
             Proposal::Cleared(keep_alive) => self.checkpoint_cleared(keep_alive, &applied.outcome, now),
-        }
-    }
-
-    /// Proposes `action`. `proposal` completes when the entry is applied, or times out at its deadline.
-    pub(super) fn propose(&mut self, action: Action, proposal: Proposal, now: Instant) {
-        let id =
-            self.pending.admit(now + rt::knob("proposal timeout", REQUEST_TIMEOUT, Duration::from_secs(1)), proposal);
-        let command = Command { origin: self.id, request: id, term: self.raft.term(), action };
-        if let Err(error) = self.raft.propose(self.encoded(&command)) {
-            self.not_proposed(id, &error.to_string());
         }
     }
 
@@ -519,7 +490,7 @@ impl MemberLoop {
         } else {
             return;
         };
-        self.announces_at = now + POST_ELECTION_TIMEOUT;
+        self.announces_at = now + ANNOUNCE_INTERVAL;
         self.propose_own(action);
     }
 
@@ -529,25 +500,7 @@ impl MemberLoop {
         _ = self.raft.propose(self.encoded(&command));
     }
 
-    /// Fails a proposal that certainly never reached a log.
-    fn not_proposed(&mut self, id: u64, why: &str) {
-        match self.pending.take(id) {
-            Some(Proposal::Request(to)) => self.respond(to, Err(flow::unavailable(why))),
-            // The lease has already been renewed; only the response is missing.
-            Some(proposal @ Proposal::Cleared(_)) => self.abandon_proposal(proposal, why),
-            None => {}
-        }
-    }
-
-    fn abandon_proposal(&mut self, proposal: Proposal, why: &str) {
-        let to = match proposal {
-            Proposal::Request(to) => to,
-            Proposal::Cleared(keep_alive) => keep_alive.to,
-        };
-        self.respond(to, Err(ClientError::Unknown(why.to_owned())));
-    }
-
-    /// Returns the deadline of a request that starts now.
+    /// Returns the deadline of a request that starts now, without the stretch.
     pub(super) fn deadline(now: Instant) -> Instant {
         now + REQUEST_TIMEOUT
     }
@@ -573,21 +526,10 @@ impl MemberLoop {
                 None => self.raft.report_snapshot(to, false),
             },
             Body::Propose { ref data } => {
-                let forwarded = Command::decode(data).map(|command| command.request);
-                if !self.links.send(to, Frame::Raft(message))
-                    && let Ok(id) = forwarded
-                {
-                    self.not_proposed(id, "there is no connection to the leader");
-                }
+                let data = data.clone();
+                self.forward_proposal(message, &data);
             }
-            Body::ReadIndex { .. } => {
-                if !self.links.send(to, Frame::Raft(message)) {
-                    for read in self.reads.take_unconfirmed() {
-                        self.fail_read(read, "there is no connection to the leader");
-                    }
-                }
-            }
-            // Raft tolerates the loss of all other messages.
+            // Raft tolerates the loss of all other messages, and rounds of reads are repeated.
             Body::PreVote { .. }
             | Body::PreVoteReply { .. }
             | Body::Vote { .. }
@@ -598,6 +540,7 @@ impl MemberLoop {
             | Body::Heartbeat { .. }
             | Body::HeartbeatReply { .. }
             | Body::Commit { .. }
+            | Body::ReadIndex { .. }
             | Body::ReadIndexReply { .. }
             | Body::TimeoutNow => drop(self.links.send(to, Frame::Raft(message))),
         }

@@ -10,6 +10,7 @@
 
 use rt::time::Instant;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Maximum number of proposals in progress on this member. Above it, a request is refused before it has any effect. If
 /// a leader's disk writes 1,000 batches a second, this many complete well within a client's timeout; more would not.
@@ -20,8 +21,6 @@ pub struct Pending<T> {
     /// By id, and so in order of admission and deadline.
     waiting: BTreeMap<u64, (Instant, T)>,
     next_id: u64,
-    /// Proposals below this id were admitted before the current leader was known.
-    inherited_below: u64,
 }
 
 impl<T> Pending<T> {
@@ -29,7 +28,7 @@ impl<T> Pending<T> {
     /// still commit, so `first_id` must be random in a space large enough that the ids of two processes never collide.
     pub fn new(first_id: u64) -> Self {
         // Half of the number space stays free, so that ids never overflow.
-        Self { waiting: BTreeMap::new(), next_id: first_id >> 1, inherited_below: 0 }
+        Self { waiting: BTreeMap::new(), next_id: first_id >> 1 }
     }
 
     /// Returns the number of proposals that wait.
@@ -40,6 +39,11 @@ impl<T> Pending<T> {
     /// Returns whether another proposal can be admitted.
     pub fn has_room(&self) -> bool {
         self.waiting.len() < rt::knob("pending proposals", MAX_PENDING, 16)
+    }
+
+    /// Returns the id that the next proposal gets.
+    pub fn next_id(&self) -> u64 {
+        self.next_id
     }
 
     /// Adds a proposal until `deadline`, which must not be before that of an earlier one. Returns the id for its
@@ -57,29 +61,28 @@ impl<T> Pending<T> {
         self.waiting.remove(&id).map(|(_, waiter)| waiter)
     }
 
-    /// Removes and returns the proposals whose deadline has passed. Their outcome is unknown.
-    pub fn expire(&mut self, now: Instant) -> Vec<T> {
+    /// Removes and returns the proposals whose deadline has passed by `stretch`.
+    pub fn expire(&mut self, now: Instant, stretch: Duration) -> Vec<T> {
         let mut expired = Vec::new();
         while let Some(first) = self.waiting.first_entry()
-            && first.get().0 <= now
+            && first.get().0 + stretch <= now
         {
             expired.push(first.remove().1);
         }
         expired
     }
 
-    /// Marks all current proposals as sent to an earlier leader, and [shortens](Self::shorten_deadlines) their
-    /// deadlines.
-    pub fn leader_changed(&mut self, deadline: Instant) {
-        self.inherited_below = self.next_id;
-        self.shorten_deadlines(deadline);
+    /// Removes and returns all proposals.
+    pub fn take_all(&mut self) -> Vec<T> {
+        std::mem::take(&mut self.waiting).into_values().map(|(_, waiter)| waiter).collect()
     }
 
-    /// Shortens the deadline of the proposals that were sent to an earlier leader.
-    pub fn shorten_deadlines(&mut self, deadline: Instant) {
-        for (_, (until, _)) in self.waiting.range_mut(..self.inherited_below) {
-            *until = deadline.min(*until);
-        }
+    pub fn get_mut(&mut self, id: u64) -> Option<&mut T> {
+        self.waiting.get_mut(&id).map(|(_, waiter)| waiter)
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut T)> {
+        self.waiting.iter_mut().map(|(id, (_, waiter))| (*id, waiter))
     }
 
     /// Returns whether the table is empty.
@@ -91,7 +94,6 @@ impl<T> Pending<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     #[test]
     fn proposal_is_removed_only_by_its_entry_or_its_deadline() {
@@ -104,26 +106,11 @@ mod tests {
         assert!(a < b && b < c);
         assert_eq!(pending.take(b), Some('b'));
         assert_eq!(pending.take(b), None, "an entry answers once");
-        assert_eq!(pending.expire(after(4)), []);
-        assert_eq!(pending.expire(after(5)), ['a']);
+        assert_eq!(pending.expire(after(5), Duration::from_secs(1)), []);
+        assert_eq!(pending.expire(after(5), Duration::ZERO), ['a']);
         assert_eq!(pending.take(a), None, "what was given up is not answered again");
         assert_eq!(pending.take(c), Some('c'));
         assert!(pending.is_empty());
-    }
-
-    #[test]
-    fn shortening_never_extends_a_deadline() {
-        let start = Instant::now();
-        let after = |seconds| start + Duration::from_secs(seconds);
-        let mut pending = Pending::new(0);
-        pending.admit(after(1), 'a');
-        pending.admit(after(5), 'b');
-        pending.leader_changed(after(3));
-        pending.admit(after(6), 'c');
-        pending.shorten_deadlines(after(2));
-        assert_eq!(pending.expire(after(1)), ['a']);
-        assert_eq!(pending.expire(after(2)), ['b']);
-        assert_eq!(pending.expire(after(5)), []);
     }
 
     #[test]
@@ -135,7 +122,7 @@ mod tests {
             pending.admit(now, ());
         }
         assert!(!pending.has_room());
-        pending.expire(now);
+        pending.expire(now, Duration::ZERO);
         assert!(pending.has_room());
     }
 }

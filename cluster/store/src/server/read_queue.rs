@@ -4,7 +4,7 @@
 //! push -> waiting -> begin_round -> in flight (Raft confirms leadership once for all of them)
 //!                                     -> confirmed(index) -> until applied(index) -> serve
 //!                                     -> no response: retry -> a further round, which also confirms them
-//!                                     -> leader lost: take_unconfirmed
+//!                                     -> the member is left out: take_unconfirmed
 //! ```
 //!
 //! Reads that arrive during a round share the next one, so the cost of a round does not grow with the number of reads.
@@ -112,7 +112,7 @@ impl<T> ReadQueue<T> {
         self.is_overdue |= self.rounds.back().is_some_and(|round| at_once || now - round.began >= ROUND_TIMEOUT);
     }
 
-    /// Removes and returns all reads that are not confirmed yet. Without a leader, they never will be.
+    /// Removes and returns all reads that are not confirmed yet.
     pub fn take_unconfirmed(&mut self) -> Vec<T> {
         let in_flight = self.rounds.drain(..).flat_map(|round| round.reads);
         let all: Vec<T> = in_flight.chain(self.waiting.drain(..)).map(|(_, read)| read).collect();
@@ -120,15 +120,15 @@ impl<T> ReadQueue<T> {
         all
     }
 
-    /// Removes and returns the reads whose deadline has passed.
-    pub fn expire(&mut self, now: Instant) -> Vec<T> {
+    /// Removes and returns the reads whose deadline has passed by `stretch`.
+    pub fn expire(&mut self, now: Instant, stretch: Duration) -> Vec<T> {
         if self.count == 0 {
             return Vec::new();
         }
         let in_flight = self.rounds.iter_mut().map(|round| &mut round.reads);
         let lists = in_flight.chain([&mut self.waiting]).chain(self.confirmed.values_mut());
         let expired: Vec<T> = lists
-            .flat_map(|list| list.extract_if(.., |(deadline, _)| *deadline <= now))
+            .flat_map(|list| list.extract_if(.., |(deadline, _)| *deadline + stretch <= now))
             .map(|(_, read)| read)
             .collect();
         self.count -= expired.len();
@@ -212,9 +212,9 @@ mod tests {
         queue.push(now + Duration::from_secs(2), 'b');
         queue.begin_round(now).unwrap();
         queue.push(now + Duration::from_secs(3), 'c');
-        assert_eq!(queue.expire(now), []);
-        assert_eq!(queue.expire(now + Duration::from_secs(2)), ['b', 'a']);
-        assert_eq!(queue.expire(now + Duration::from_secs(3)), ['c']);
+        assert_eq!(queue.expire(now, Duration::ZERO), []);
+        assert_eq!(queue.expire(now + Duration::from_secs(2), Duration::ZERO), ['b', 'a']);
+        assert_eq!(queue.expire(now + Duration::from_secs(3), Duration::ZERO), ['c']);
         assert!(queue.is_empty());
     }
 }

@@ -20,7 +20,7 @@ use crate::types::{
     ClientError, LeaseGrantRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
     RefusedKind, Request, Response, StatusResponse,
 };
-use raft::{NodeId, Role, Term};
+use raft::{NodeId, ReadIndexError, Role, Term};
 use rt::time::Instant;
 
 /// Maximum number of keys in the store for which the loop itself serves reads of more than one key. In a larger store,
@@ -107,6 +107,7 @@ impl MemberLoop {
         RoutingState {
             id: self.id,
             leader: self.raft.leader(),
+            is_left_out: self.is_left_out(),
             out_of_space: !self.log.has_space() || over_quota(),
             closing: self.is_closing(),
             proposals_have_room: self.pending.has_room(),
@@ -141,10 +142,10 @@ impl MemberLoop {
         }
     }
 
-    /// Begins a read-index round for the reads that wait for one.
+    /// Begins a read-index round for the reads that wait for one. Without a leader, a later round serves them.
     pub(super) fn begin_read_round(&mut self, now: Instant) {
         if let Some(context) = self.reads.begin_round(now)
-            && let Err(error) = self.raft.read_index(context)
+            && let Err(error @ ReadIndexError::TooManyReads) = self.raft.read_index(context)
         {
             for read in self.reads.take_unconfirmed() {
                 self.fail_read(read, &error.to_string());

@@ -23,6 +23,8 @@ pub struct MemberState {
     pub lost_files: rt::Live<Option<String>>,
     /// The same for the files of its server without which the store is of no use.
     pub lost_keys: rt::Live<Option<String>>,
+    /// True if the log has no space left.
+    pub is_disk_full: AtomicBool,
     /// True if the disk has no room for another segment of the log.
     pub is_low_on_space: AtomicBool,
     /// True from the time at which another member shows that this one's timers do not fire, until the next tick.
@@ -33,7 +35,6 @@ pub struct MemberState {
     joining: Mutex<Option<String>>,
     health: Mutex<Health>,
     hints: Mutex<BTreeSet<String>>,
-    disk: Mutex<DiskState>,
     state: RwLock<StateMachine>,
     raft_status: Mutex<RaftStatus>,
     had_leader: AtomicBool,
@@ -42,15 +43,6 @@ pub struct MemberState {
     /// Wakes waiting tasks in the order in which they began to wait. (tokio's `watch` uses a random order of its own,
     /// which a seed does not reproduce.)
     notified: Notify,
-}
-
-/// Condition of a member's disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DiskState {
-    Working,
-    Full,
-    /// A write of the log has been waiting for seconds.
-    Stalled,
 }
 
 /// A subscription to the revisions of a member.
@@ -78,6 +70,7 @@ impl MemberState {
         Self {
             lost_files: rt::Live::default(),
             lost_keys: rt::Live::default(),
+            is_disk_full: AtomicBool::default(),
             is_low_on_space: AtomicBool::default(),
             is_clock_frozen: rt::Live::default(),
             backlog: Mutex::default(),
@@ -86,7 +79,6 @@ impl MemberState {
             joining: Mutex::new(Some("it has not asked the other members yet".to_owned())),
             health: Mutex::default(),
             hints: Mutex::default(),
-            disk: Mutex::new(DiskState::Working),
             revision: AtomicI64::new(state.revision()),
             state: RwLock::new(state),
             raft_status: Mutex::new(RaftStatus { term: 0, role: Role::Follower, leader: NONE, commit: 0 }),
@@ -136,16 +128,6 @@ impl MemberState {
         self.joining().map(|why| ClientError::Unavailable(format!("this member is still joining: {why}")))
     }
 
-    /// Returns the condition of the disk at the last tick.
-    pub fn disk(&self) -> DiskState {
-        *rt::lock(&self.disk)
-    }
-
-    /// Publishes the condition of the disk.
-    pub fn set_disk(&self, disk: DiskState) {
-        *rt::lock(&self.disk) = disk;
-    }
-
     /// Locks the health data for operators, which does not include [`Self::own_health`].
     pub fn health(&self) -> MutexGuard<'_, Health> {
         rt::lock(&self.health)
@@ -168,7 +150,7 @@ impl MemberState {
 
     /// Returns this member's progress and space.
     pub fn own_health(&self) -> MemberHealth {
-        let disk_full = self.disk() == DiskState::Full || self.is_low_on_space.load(Ordering::Relaxed);
+        let disk_full = self.is_disk_full.load(Ordering::Relaxed) || self.is_low_on_space.load(Ordering::Relaxed);
         let state = self.state();
         MemberHealth {
             applied: state.index(),

@@ -9,6 +9,7 @@ mod loopback;
 mod member;
 mod membership;
 mod purge;
+mod slowness;
 mod snapshot_file;
 mod wal;
 mod wal_crash;

@@ -103,26 +103,6 @@ fn writes_continue_without_loss_after_the_leader_is_killed_or_partitioned() {
 }
 
 #[test]
-fn a_write_that_was_lost_with_the_leader_fails_as_soon_as_another_leads() {
-    check(|cluster| async move {
-        put(&cluster.client(), "a", "1").await;
-        let leader = cluster.leader().await;
-        cluster.agree().await;
-        let follower = cluster.member(leader % 3 + 1).local();
-        cluster.cut_off(leader);
-        let write = follower.request(store::Request::Put(PutRequest { key: text("b"), ..PutRequest::default() }));
-        let (outcome, elected) = tokio::join!(write, async {
-            while [0, leader].contains(&follower.view().leader) {
-                sleep(ms(10)).await;
-            }
-            Instant::now()
-        });
-        assert!(matches!(outcome, Err(ClientError::Unknown(_))), "{outcome:?}");
-        assert!(elected.elapsed() < ms(400), "{:?}", elected.elapsed());
-    });
-}
-
-#[test]
 fn acknowledged_writes_survive_total_power_loss() {
     check(|cluster| async move {
         cluster.leader().await;

@@ -45,14 +45,16 @@ pub(crate) fn name_faults(world: &World<'_>) -> Verdict {
             probe.outages.iter().map(|it| (it.from_ns.max(injection.from_ns), it.until_ns, what.clone(), false)),
         );
     }
+    let slows_majority = 2 * injection.members.len() > record.config.members as usize;
+    let delay_ns = if slows_majority { crate::slowness::delay_ns(record, injection) } else { 0 };
     for (from_ns, until_ns, what, needs_witness) in periods {
-        let mut due = seconds(from_ns + detection_ns + ALARM_NS, until_ns);
+        let mut due = seconds(from_ns + detection_ns + faults::stretched(ALARM_NS, delay_ns), until_ns);
         findings.tested(due.clone().count() as u64);
         let is_named = |at_ns: &Ns| is_named(world, injection, *at_ns, needs_witness);
         if let Some(at_ns) = due.find(|at_ns| !is_named(at_ns)) {
             findings.violated(at_ns, format!("{what} since {} s, but no alarm names the fault", from_ns / SECOND_NS));
         } else if let Some(named_ns) = seconds(from_ns, until_ns).find(is_named) {
-            findings.took((named_ns - from_ns).saturating_sub(detection_ns));
+            findings.took((named_ns - from_ns).saturating_sub(detection_ns).min(ALARM_NS));
         }
     }
     findings.verdict()

@@ -311,7 +311,7 @@ mod tests {
             let mut history = failing(Probe::Write, &(10..until_s));
             let slow = FaultAction::Disk { target: Target::Members(members.into()), fault: DiskFault::Slow(700) };
             history.injects(Kind::DiskStall, slow, 5, 600).members = members.to_vec();
-            assert_eq!(history.read(measure)[0].excluded, [(0, 2 * SECOND_NS)]);
+            assert_eq!(history.read(measure)[0].excluded, []);
             !history.read(writes).violations.is_empty()
         };
         assert_eq!([is_flagged(&[0, 1], 43), is_flagged(&[0, 1], 45), is_flagged(&[0], 31)], [false, true, true]);

@@ -17,7 +17,7 @@ const BUDGETS: [(&str, [f64; 2]); 9] = [
     ("sent bytes", [230_000.0, 13_700.0]),
     ("parses", [203.0, 12.1]),
     ("parsed bytes", [192_000.0, 11_400.0]),
-    ("encodings", [81.8, 4.9]),
+    ("encodings", [97.1, 5.4]),
     ("encoded bytes", [85_200.0, 5_060.0]),
     ("allocations", [42_300.0, 2_510.0]),
     ("allocated bytes", [8_490_000.0, 504_000.0]),

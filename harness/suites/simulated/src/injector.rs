@@ -43,12 +43,12 @@ pub(crate) struct HostStates<'a> {
 
 impl Injector {
     /// Returns the least delay that every majority of the servers has.
-    pub(crate) fn delay_of_majority_ns(&self, members: u32) -> Ns {
+    pub(crate) fn delay_of_majority_ns(&self, config: &record::Config) -> Ns {
         let of_member = |member| {
             let faults = self.faults.active().values().filter(|it| it.hosts.contains(&Host::Member(member)));
-            faults.map(|it| it.fault.what.delay_ns()).sum()
+            faults.map(|it| config.delay_ns(&it.fault.what, true)).sum()
         };
-        let mut delays: Vec<Ns> = (0..members).map(of_member).collect();
+        let mut delays: Vec<Ns> = (0..config.members).map(of_member).collect();
         delays.sort_unstable();
         delays.get(delays.len() / 2).copied().unwrap_or(0)
     }

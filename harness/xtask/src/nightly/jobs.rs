@@ -170,6 +170,12 @@ pub const JOBS: &[Job] = &[
         ..PLAIN
     },
     Job {
+        name: "health",
+        about: "Checks the rule that moves roles in every state of its model",
+        steps: &[r#"PROPTEST_RNG_SEED=$SEED cargo test -p health -- --ignored exhaustive::"#],
+        ..PLAIN
+    },
+    Job {
         name: "upgrade",
         about: "Upgrades a cluster under load from the last release, or from the program in SEAWORTHY_OLD",
         prepare: &[r#"if [ -z "${SEAWORTHY_OLD:-}" ]; then
@@ -251,6 +257,15 @@ pub const JOBS: &[Job] = &[
     done"#,
             r#"cargo trial real --outside --minutes {{3|1}} --seed $((SEED % 5 + 1)) --out "$OUT" --runtime containerd"#,
         ],
+    },
+    Job {
+        name: "slowness",
+        about: "Compares Seaworthy with Kubernetes on servers that are slow or pause",
+        root: true,
+        debian: &[HOSTS, CONTAINERS, "haproxy strace"],
+        conda: &[],
+        prepare: &[INSTALL_KUBERNETES, BUILD_PROGRAMS],
+        steps: &[r#"cargo trial recovery --slowness --rounds 1 --out "$OUT""#],
     },
     Job {
         name: "containers",

@@ -98,7 +98,7 @@ impl Scaler<'_> {
             let now_ns = self.probing.recorder.now_ns();
             match result {
                 Ok(uid) => return uid,
-                Err(_) if now_ns < self.from_ns + ATTEMPT_NS => {}
+                Err(_) if now_ns < self.from_ns + faults::stretched(ATTEMPT_NS, self.probing.delay_ns.get()) => {}
                 Err(why) => self.attempts.record(std::mem::replace(&mut self.from_ns, now_ns), Err(why)),
             }
         }

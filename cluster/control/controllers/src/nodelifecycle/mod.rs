@@ -313,8 +313,7 @@ impl NodeLifecycle {
 }
 
 fn reports_stall(node: &Node) -> bool {
-    let message = taint::condition(node, "Ready").and_then(|it| it.message.as_deref());
-    message.is_some_and(|it| it.contains(client::Watchdog::NO_PROGRESS))
+    taint::condition(node, "Ready").and_then(|it| it.reason.as_deref()) == Some(client::Watchdog::STALLED)
 }
 
 /// Returns the pod with its condition Ready set to false.

@@ -275,7 +275,7 @@ fn pods_of_a_stalled_agent_stay_ready_only_if_all_agents_stall() {
         let mut world = World::new(&[("z", "abc")]);
         for name in stalled.chars().map(String::from) {
             world.run(5);
-            let condition = NodeCondition { message: Some("a cache makes no progress".to_owned()), ..ready("False") };
+            let condition = NodeCondition { reason: Some(client::Watchdog::STALLED.to_owned()), ..ready("False") };
             world.fake.change::<Node>("", &name, |it| it.status.as_mut().unwrap().conditions = Some(vec![condition]));
         }
         world.run(30);

@@ -102,6 +102,7 @@ pub(super) fn status(
     });
     let ready = match trouble.as_deref() {
         None => ("Ready", true, "KubeletReady", health.remark.as_deref().unwrap_or("kubelet is posting ready status")),
+        Some(trouble) if health.stalled.is_some() => ("Ready", false, client::Watchdog::STALLED, trouble),
         Some(trouble) => ("Ready", false, "KubeletNotReady", trouble),
     };
     let [memory, disk, pid] = [Condition::Memory, Condition::Disk, Condition::Pid].map(|condition| {

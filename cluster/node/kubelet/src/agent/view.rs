@@ -121,7 +121,7 @@ impl AgentState {
             let inner = self.lock();
             let missing = (!inner.network_ready).then(|| network.to_owned());
             let missing = missing.or_else(|| inner.health.network.clone());
-            let stall = inner.health.stalled.as_ref().map(|it| format!("{it} {}", client::Watchdog::NO_PROGRESS));
+            let stall = inner.health.stalled.as_ref().map(|it| format!("{it} makes no progress"));
             let missing = missing.or(stall);
             missing.or_else(|| inner.health.is_shutting_down.then(|| "node is shutting down".to_owned()))
         })

@@ -3,7 +3,7 @@
 use crate::server::alarm::Alarm;
 use crate::server::disabled::{self, Disabled};
 use crate::server::failover::{self, Failover};
-use crate::server::progress::Monitor;
+use crate::server::progress::{Component, Monitor};
 use crate::server::server_list;
 use crate::server::store_handle::StoreHandle;
 use api::ObjectExt;
@@ -12,7 +12,8 @@ use apiserver::{
     TokenConfig, User,
 };
 use client::audit::Overlooked;
-use client::{Caches, Client, ClientConfig, DriverConfig, DriverHandle, LeaseConfig, Servers};
+use client::leader::Seat;
+use client::{Caches, Client, ClientConfig, DriverConfig, DriverHandle, LeaseConfig, Servers, Watchdog};
 use controllers::issuer::{MayCreate, SignToken};
 use rt::cpu::Pool;
 use rt::task::{AbortOnDrop, BoxFuture};
@@ -62,7 +63,7 @@ pub struct ControlConfig {
     /// as soon as the role that it depends on is ready, without waiting for a Lease to expire. This saves several
     /// seconds.
     pub sole: bool,
-    /// Receives the reason, with its remedy, while the server makes no progress although its store is ready.
+    /// Receives the reason, with its remedy, while the server is withdrawn although its store is ready.
     pub stall: rt::Live<Option<String>>,
 }
 
@@ -194,9 +195,7 @@ impl Control {
         let servers = Servers::pinned_with(config.api_servers.clone(), &config.api.failures);
         let publishing = server_list::publish(store.clone(), &config, servers.clone());
         let takeover = rt::Live::default();
-        let is_far = rt::Live::default();
         let follower = failover::Follower {
-            is_far: is_far.clone(),
             store: store.clone(),
             nodes: config.controllers.nodes.clone(),
             tolerations: config.api.default_tolerations.clone(),
@@ -206,11 +205,15 @@ impl Control {
         let following = rt::task::spawn("failover", follower.follow(config.failover.as_ref())).abort_on_drop();
         let storing = config.failover.clone().map(|wanted| failover::store(store.clone(), wanted));
         let storing = storing.map(|storing| rt::task::spawn("failover-store", storing).abort_on_drop());
-        let fenced_lease = |component| LeaseConfig { takeover: Some(takeover.clone()), ..config.lease(component) };
+        let [controlling, scheduling] = [CONTROLLERS, SCHEDULER].map(|name| {
+            let seat = Seat { takeover: takeover.clone(), ..Seat::default() };
+            Component { name, host: config.name.clone(), seat, election: Watchdog::default() }
+        });
+        let fenced_lease = |it: &Component| LeaseConfig { seat: Some(it.seat.clone()), ..config.lease(it.name) };
         let authorizer = Arc::new(ClusterAuthorizer::new(store.shared()));
         let asked = Arc::clone(&authorizer);
         let view = (config.view)(store.clone());
-        let mut driver = DriverConfig::new(fenced_lease(CONTROLLERS), &config.name);
+        let mut driver = DriverConfig::new(fenced_lease(&controlling), &config.name);
         let mut scheduler_config = SchedulerConfig::new(&config.name, &config.name);
         let metrics = match config.access {
             Access::Shown { .. } => Registry::enabled(),
@@ -234,20 +237,16 @@ impl Control {
         let enabled = Arc::new(move || disabled.controllers(&settings));
         driver.auditors = enabled.clone();
         let client = config.client(CONTROLLERS, &servers).with_metrics(&components.metrics);
-        let controllers = Pool::Leases.enter(|| {
-            rt::task::supervise("controllers", move || {
-                client::run_controllers(driver.clone(), client.clone(), enabled())
-            })
+        let controllers = run_candidate("controllers", &controlling, move || {
+            client::run_controllers(driver.clone(), client.clone(), enabled())
         });
 
         scheduler_config.profiles = config.scheduler.clone();
-        scheduler_config.lease = fenced_lease(SCHEDULER);
+        scheduler_config.lease = fenced_lease(&scheduling);
         let client = config.client(SCHEDULER, &servers).with_metrics(&components.metrics);
-        let scheduling = (!config.disabled.contains(disabled::SCHEDULER)).then(|| {
-            Pool::Leases.enter(|| {
-                rt::task::supervise("scheduler", move || scheduler::run(scheduler_config.clone(), client.clone()))
-            })
-        });
+        let scheduling = (!config.disabled.contains(disabled::SCHEDULER)).then_some(scheduling);
+        let run = move || scheduler::run(scheduler_config.clone(), client.clone());
+        let scheduler = scheduling.as_ref().map(|candidate| run_candidate("scheduler", candidate, run));
 
         let local = store.clone();
         let purging =
@@ -255,13 +254,12 @@ impl Control {
 
         let cloud = Arc::default();
         let managing = crate::server::cloud_controllers::start(&config, store.clone(), &servers, Arc::clone(&cloud));
+        let problems = rt::Live::default();
         let alarm = Alarm {
-            core: Arc::clone(api.core()),
-            is_far,
+            problems: problems.clone(),
             failures: config.api.failures.clone(),
             store: store.clone(),
             stall: config.stall.clone(),
-            client: config.client_config(CONTROLLERS),
             components: components.clone(),
             elected: [CONTROLLERS].into_iter().chain(scheduling.as_ref().map(|_| SCHEDULER)).collect(),
         };
@@ -269,13 +267,16 @@ impl Control {
         let monitor = Monitor {
             core: Arc::clone(api.core()),
             store,
-            servers,
             client: config.client_config(CONTROLLERS),
+            failures: config.api.failures.clone(),
+            controllers: controlling,
+            scheduler: scheduling,
+            problems,
             stall: config.stall.clone(),
         };
         let monitoring = rt::task::supervise("progress", move || monitor.clone().run());
         let tasks =
-            [purging, controllers, monitoring, alarming].into_iter().chain(scheduling).chain([publishing, following]);
+            [purging, controllers, monitoring, alarming].into_iter().chain(scheduler).chain([publishing, following]);
         let _tasks = tasks.chain(storing).chain(managing).collect();
         Ok(Self { api, components, cloud, _tasks })
     }
@@ -310,6 +311,24 @@ impl Control {
         self.cloud.stop();
         self.api.shutdown().await;
     }
+}
+
+/// Runs the task of a candidate, and lets its watchdog see whether it still runs.
+fn run_candidate<F>(
+    task: &'static str,
+    candidate: &Component,
+    run: impl Fn() -> F + Send + Sync + 'static,
+) -> AbortOnDrop<()>
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let progress = candidate.election.watch("its election");
+    Pool::Leases.enter(|| {
+        rt::task::supervise(task, move || {
+            let (progress, running) = (progress.clone(), run());
+            async move { progress.wait(running).await }
+        })
+    })
 }
 
 /// Returns the function that signs tokens of service accounts for the Secrets in which they are kept.

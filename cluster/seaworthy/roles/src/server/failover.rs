@@ -190,8 +190,6 @@ pub(crate) struct Follower {
     pub(crate) nodes: Live<nodelifecycle::Config>,
     pub(crate) tolerations: Live<DefaultTolerations>,
     pub(crate) takeover: Live<Takeover>,
-    /// The source of [`Takeover::is_far`].
-    pub(crate) is_far: Live<bool>,
     /// Restarts the controllers, whose timers depend on `nodes`.
     pub(crate) reload: Live<()>,
 }
@@ -225,7 +223,8 @@ impl Follower {
             }
         }
         let before = self.takeover.get();
-        let takeover = Takeover { silent_hosts: self.store.silent_servers(), is_far: self.is_far.get(), ..before };
+        let stretch = Duration::from_secs(self.store.delays().stretch.as_secs());
+        let takeover = Takeover { silent_hosts: self.store.silent_servers(), stretch, ..before };
         if takeover != before {
             self.takeover.set(takeover);
         }

@@ -5,6 +5,7 @@ mod cloud_controllers;
 pub(crate) mod control;
 pub(crate) mod disabled;
 pub(crate) mod failover;
+mod peers;
 mod progress;
 pub mod reencryption;
 pub(crate) mod server_list;

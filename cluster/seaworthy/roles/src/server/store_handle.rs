@@ -7,7 +7,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use store::ClientError;
 use store::roster::Roster;
-use store::server::{Local, MembershipError};
+use store::server::{Delays, Local, MembershipError};
 use store::state::Pinned;
 use telemetry::{AtRest, Text};
 
@@ -85,6 +85,16 @@ impl StoreHandle {
         let Self::Embedded(local) = self else { return BTreeSet::new() };
         let name = |id| Some(local.roster().members.get(&id)?.address.name.clone());
         local.silent_members().into_iter().filter_map(name).collect()
+    }
+
+    /// Returns what an embedded member has measured.
+    pub(crate) fn delays(&self) -> Delays {
+        if let Self::Embedded(local) = self { local.delays() } else { Delays::default() }
+    }
+
+    /// Returns whether the other members of an embedded store have found that this server's clock stands still.
+    pub(crate) fn is_clock_frozen(&self) -> rt::Live<bool> {
+        if let Self::Embedded(local) = self { local.is_clock_frozen() } else { rt::Live::default() }
     }
 
     /// Returns whether this server is in contact with the store's leader.

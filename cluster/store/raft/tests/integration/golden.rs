@@ -425,31 +425,31 @@ fn a_follower_forwards_proposals_and_reads() {
         3,
         "1! * @ 2+a * 2?7 *",
         expect![[r#"
-        2+a
-          2>1 t0 propose:a
-        *
-          1: writes from 2 1:a
-          1>2 t1 append after 1@1 [1:a] commit 1
-          1>3 t1 append after 1@1 [1:a] commit 1
-          2: writes from 2 1:a
-          3: writes from 2 1:a
-          2>1 t1 accepted 2
-          3>1 t1 accepted 2
-          1: applies 2@1:a
-          1>2 t1 commit 2
-          1>3 t1 commit 2
-          2: applies 2@1:a
-          3: applies 2@1:a
-        2?7
-          2>1 t0 read 7?
-        *
-          1>2 t1 heartbeat commit 2 round 1
-          1>3 t1 heartbeat commit 2 round 1
-          2>1 t1 heartbeat reply round 1
-          3>1 t1 heartbeat reply round 1
-          1>2 t1 read 7 at 2
-          2: read 7 at 2
-    "#]],
+            2+a
+              2>1 t1 propose:a
+            *
+              1: writes from 2 1:a
+              1>2 t1 append after 1@1 [1:a] commit 1
+              1>3 t1 append after 1@1 [1:a] commit 1
+              2: writes from 2 1:a
+              3: writes from 2 1:a
+              2>1 t1 accepted 2
+              3>1 t1 accepted 2
+              1: applies 2@1:a
+              1>2 t1 commit 2
+              1>3 t1 commit 2
+              2: applies 2@1:a
+              3: applies 2@1:a
+            2?7
+              2>1 t0 read 7?
+            *
+              1>2 t1 heartbeat commit 2 round 1
+              1>3 t1 heartbeat commit 2 round 1
+              2>1 t1 heartbeat reply round 1
+              3>1 t1 heartbeat reply round 1
+              1>2 t1 read 7 at 2
+              2: read 7 at 2
+        "#]],
     );
 }
 

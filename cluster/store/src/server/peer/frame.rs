@@ -4,7 +4,8 @@
 //! dialer -> acceptor:  Hello, then frames as in `protocol`, each a Frame    (or a snapshot: snapshot_transfer.rs)
 //! acceptor -> dialer:  acknowledgements { frames received so far: u64 }
 //! ```
-//! Numbers are little-endian.
+//! Numbers are little-endian. An acceptor first acknowledges 0 frames, which release 3029a798 never does. That tells
+//! the dialer that it may send pings, and that a proposal is appended only in its own term.
 
 use crate::divergence::Hashes;
 use crate::roster::MemberAddress;
@@ -13,6 +14,7 @@ use crate::types::{ClientError, Request, Response};
 use bytes::Buf;
 use raft::{Index, NodeId};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// Version of the whole protocol between members. A member refuses every other version.
 const VERSION: u8 = 1;
@@ -102,6 +104,21 @@ pub enum Frame {
     },
     /// Sent first and then regularly, from [`crate::Format::ROSTER`] on.
     Report(Box<Report>),
+    /// Asks for a [`Pong`], with the time on the sender's clock.
+    Ping(Duration),
+    Pong(Box<Pong>),
+}
+
+/// The reply to a ping.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Pong {
+    /// The time in the ping.
+    pub sent: Duration,
+    /// The sender's report on itself as leader.
+    pub report: health::Report,
+    /// The time in which it makes an entry durable.
+    pub sync: Duration,
+    pub reaches_leader: bool,
 }
 
 /// The status that a member reports to another.

@@ -38,7 +38,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Delay before received frames are acknowledged. It is long because an acknowledgement only shows that the connection
 /// works, and well below the dialling member's timeout.
-const ACK_DELAY: Duration = Duration::from_millis(400);
+pub(super) const ACK_DELAY: Duration = Duration::from_millis(400);
 
 /// Backoff after a failure to accept a connection, such as too many open files.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -186,6 +186,7 @@ async fn listen(stream: TcpStream, from: NodeId, shared: &MemberState, inbox: &m
     let mut received: u64 = 0;
     let mut alarm = sleep_until(Instant::now());
     let mut owing = false;
+    writer.write_all(&received.to_le_bytes()).await?;
     loop {
         tokio::select! {
             biased;
@@ -226,5 +227,7 @@ fn input(from: NodeId, frame: Frame) -> Input {
         Frame::Ask { id, request } => Input::Forwarded { from, id, request },
         Frame::Answer { id, outcome } => Input::ForwardedResponse { id, outcome },
         Frame::Report(report) => Input::Report(from, report),
+        Frame::Ping(sent) => Input::Ping(from, sent),
+        Frame::Pong(pong) => Input::Pong(from, pong),
     }
 }

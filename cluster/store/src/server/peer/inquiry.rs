@@ -2,8 +2,8 @@
 //!
 //! Every inquiry can be repeated. The roster in the reply shows whether a requested change has been made.
 
-use super::link::connect;
-use super::{Hello, Purpose, dial};
+use super::link::secure;
+use super::{Hello, Purpose};
 use crate::format::Format;
 use crate::protocol::{FrameReader, decode, put_frame};
 use crate::roster::plan::MembershipError;
@@ -11,18 +11,15 @@ use crate::roster::{MemberAddress, Roster};
 use crate::server::PeerTls;
 use crate::server::input::Input;
 use crate::wal::Identity;
+use health::SILENCE;
 use raft::{NONE, NodeId};
 use rt::net::TcpStream;
-use rt::time::timeout;
+use rt::time::{Instant, timeout};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
-
-/// Time limit of an inquiry: connecting, and one slow round trip.
-const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Size limit of an inquiry or a reply, in bytes: several times the largest roster.
 const MAX_BYTES: usize = 64 << 10;
@@ -88,28 +85,31 @@ pub fn silent_leader<'a>(mut members: impl Iterator<Item = &'a Description> + Cl
 /// Queries all `addresses` concurrently. Omits those that do not reply in time.
 pub async fn query_all(addresses: BTreeSet<String>, tls: &PeerTls, inquiry: &Inquiry) -> Replies {
     let spawn = |address: &String| {
-        let asking = query(address.clone(), tls.clone(), inquiry.clone());
-        rt::task::spawn("peer-inquiry", async move { timeout(TIMEOUT, asking).await }).abort_on_drop()
+        rt::task::spawn("peer-inquiry", query(address.clone(), tls.clone(), inquiry.clone())).abort_on_drop()
     };
     let tasks: Vec<_> = addresses.iter().map(spawn).collect();
     let mut replies = Replies::new();
     for (address, task) in addresses.into_iter().zip(tasks) {
-        if let Ok(Ok(Ok(reply))) = task.await {
+        if let Ok(Some(reply)) = task.await {
             replies.insert(address, reply);
         }
     }
     replies
 }
 
-async fn query(address: String, tls: PeerTls, inquiry: Inquiry) -> io::Result<Reply> {
-    // Nobody waits for the reply to a notice, so it can take the time that a slow link needs.
-    let is_notice = matches!(inquiry, Inquiry::Overdue { .. });
-    let mut stream = if is_notice { connect(&address, &tls).await? } else { dial(&address, &tls).await? };
-    let mut out = Hello { purpose: Purpose::Inquiry, cluster_id: 0, from: NONE, to: NONE }.encode().to_vec();
-    put_frame(&mut out, &inquiry, MAX_BYTES).map_err(io::Error::other)?;
-    stream.write_all(&out).await?;
-    stream.flush().await?;
-    decode(&FrameReader::new(stream, MAX_BYTES).next().await?.ok_or(io::ErrorKind::UnexpectedEof)?)
+async fn query(address: String, tls: PeerTls, inquiry: Inquiry) -> Option<Reply> {
+    let began = Instant::now();
+    let stream = timeout(SILENCE, TcpStream::connect(&address)).await.ok()?.ok()?;
+    let exchange = async {
+        let mut stream = secure(stream, &address, &tls).await.ok()?;
+        let mut out = Hello { purpose: Purpose::Inquiry, cluster_id: 0, from: NONE, to: NONE }.encode().to_vec();
+        put_frame(&mut out, &inquiry, MAX_BYTES).ok()?;
+        stream.write_all(&out).await.ok()?;
+        stream.flush().await.ok()?;
+        decode(&FrameReader::new(stream, MAX_BYTES).next().await.ok()??).ok()
+    };
+    // Connecting has taken one round trip, and the handshake and the reply take one each.
+    timeout(SILENCE + 2 * began.elapsed(), exchange).await.ok()?
 }
 
 /// Queries the member in this process. Returns `None` if it has stopped.
@@ -128,5 +128,5 @@ pub async fn serve(mut stream: TcpStream, inbox: &mpsc::Sender<Input>) {
         stream.write_all(&out).await.ok()?;
         stream.shutdown().await.ok()
     };
-    let _ = timeout(TIMEOUT, exchange).await;
+    let _ = timeout(SILENCE, exchange).await;
 }

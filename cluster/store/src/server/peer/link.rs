@@ -8,23 +8,26 @@
 //! Raft tolerates the loss of any message, so none is kept for later. Messages that do not fit into the queue, or that
 //! are sent while there is no connection, are dropped, and the sender is notified.
 //!
-//! **Invariant:** a connection on which nothing is acknowledged for [`ACK_TIMEOUT`] after a send is closed and dialled
+//! **Invariant:** a connection on which nothing is acknowledged for [`SILENCE`] after a send is closed and dialled
 //! again. So TCP's exponential retransmission after a partition never delays the cluster's recovery (test
 //! `partitioned_member_reconnects_soon_after_the_network_heals`).
 
 use super::frame::{Frame, Hello, MAX_FRAME, Report};
+use super::inbound::ACK_DELAY;
 use crate::protocol::put_frame;
 use crate::server::PeerTls;
 use crate::server::input::Input;
+use crate::server::pace::MAX_STRETCH;
 use bytes::{Buf, BytesMut};
+use health::SILENCE;
 use raft::NodeId;
+use rt::Live;
 use rt::net::TcpStream;
 use rt::random::Random;
 use rt::task::AbortOnDrop;
 use rt::time::{Instant, sleep, sleep_until, timeout};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -37,12 +40,8 @@ const QUEUE_CAPACITY: usize = 1_024;
 /// Maximum number of bytes that are encoded but not yet written. Above it, no more frames are encoded.
 const MAX_OUT_BYTES: usize = 1 << 20;
 
-/// Time without an acknowledgement after a send, after which a connection is closed. Longer than the other side's
-/// largest delay of an acknowledgement plus a slow round trip, and shorter than an election timeout.
-const ACK_TIMEOUT: Duration = Duration::from_millis(1_500);
-
-/// Time limit for opening a connection. A live host responds within one round trip.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time after which another attempt to connect begins. The first goes on, because the link may only be slow.
+const REDIAL_DELAY: Duration = Duration::from_secs(1);
 
 /// Minimum backoff between two attempts to connect. Each backoff is random.
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
@@ -62,9 +61,19 @@ struct Link {
 /// The part of a link that its task shares.
 struct LinkState {
     route: Route,
-    connected: AtomicBool,
+    connection: Live<Connection>,
     /// The first frame of the next connection.
     report: Mutex<Option<Frame>>,
+}
+
+/// The state of a link.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Connection {
+    #[default]
+    Down,
+    /// The other member has not shown that it is newer than release 3029a798.
+    Old,
+    Current,
 }
 
 /// Settings of the link to one member.
@@ -109,6 +118,11 @@ impl Links {
         rt::lock(&self.0).get(&to).map(|link| link.state.route.clone())
     }
 
+    /// Returns the state of the link to member `to`.
+    pub fn connection(&self, to: NodeId) -> Connection {
+        rt::lock(&self.0).get(&to).map(|link| link.state.connection.get()).unwrap_or_default()
+    }
+
     /// Queues `frame` for the connection to `to`. Returns false if it certainly is not and never will be sent.
     pub fn send(&self, to: NodeId, frame: Frame) -> bool {
         rt::lock(&self.0).get(&to).is_some_and(|link| link.send(frame))
@@ -118,33 +132,34 @@ impl Links {
 impl Link {
     fn open(route: Route, report: Option<Frame>, inbox: mpsc::Sender<Input>) -> Self {
         let (queue, frames) = mpsc::channel(QUEUE_CAPACITY);
-        let state = Arc::new(LinkState { route, connected: AtomicBool::new(false), report: Mutex::new(report) });
+        let state = Arc::new(LinkState { route, connection: Live::default(), report: Mutex::new(report) });
         let task = rt::task::spawn("peer-link", run(Arc::clone(&state), frames, inbox));
         Self { queue, state, _task: task.abort_on_drop() }
     }
 
     fn send(&self, frame: Frame) -> bool {
-        self.state.connected.load(Ordering::Relaxed) && self.queue.try_send(frame).is_ok()
+        self.state.connection.get() != Connection::Down && self.queue.try_send(frame).is_ok()
     }
 }
 
 /// Keeps a connection to the other member open, and reconnects forever.
 async fn run(state: Arc<LinkState>, mut queue: mpsc::Receiver<Frame>, inbox: mpsc::Sender<Input>) {
-    let LinkState { route, connected, report } = &*state;
+    let LinkState { route, connection, report } = &*state;
     let mut random = rt::random::stream(&format!("link to {}", route.hello.to));
     let mut known_down = false;
     loop {
-        match dial(&route.address, &route.tls).await {
+        let began = Instant::now();
+        match dial_patiently(route, &mut random).await {
             Ok(stream) => {
                 if known_down {
                     mark::sometimes!("peer link redialled");
                     tracing::info!(peer = route.hello.to, "connected to peer");
                 }
                 known_down = false;
-                connected.store(true, Ordering::Relaxed);
+                connection.set(Connection::Old);
                 let first = rt::lock(report).clone();
-                let broken = send_frames(stream, &route.hello, first, &mut queue).await;
-                connected.store(false, Ordering::Relaxed);
+                let broken = send_frames(stream, &state, first, &mut queue, began.elapsed()).await;
+                connection.set(Connection::Down);
                 // A frame may have been queued since the last check. It must not wait for the next connection.
                 while queue.try_recv().is_ok() {}
                 let Err(error) = broken else { return };
@@ -171,15 +186,34 @@ fn backoff(random: &mut Random) -> Duration {
     MIN_BACKOFF + random.jitter(MAX_BACKOFF - MIN_BACKOFF)
 }
 
-/// Opens a connection to `address`, within [`DIAL_TIMEOUT`].
+/// Opens a connection over a slow link, and also soon after a partition has ended.
+async fn dial_patiently(route: &Route, random: &mut Random) -> io::Result<TcpStream> {
+    let redial = async {
+        sleep(REDIAL_DELAY).await;
+        loop {
+            if let Ok(connected) = timeout(REDIAL_DELAY, dial(&route.address, &route.tls)).await {
+                return connected;
+            }
+            sleep(backoff(random)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        connected = dial(&route.address, &route.tls) => connected,
+        connected = redial => connected,
+    }
+}
+
+/// Opens a connection to `address`, within [`MAX_STRETCH`].
 pub async fn dial(address: &str, tls: &PeerTls) -> io::Result<TcpStream> {
-    let connected = timeout(DIAL_TIMEOUT, connect(address, tls)).await;
+    let connected =
+        timeout(MAX_STRETCH, async { secure(TcpStream::connect(address).await?, address, tls).await }).await;
     connected.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "timed out while connecting"))?
 }
 
-/// Opens a connection to `address`, without a timeout.
-pub(super) async fn connect(address: &str, tls: &PeerTls) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect_secured(address, &tls.client).await?;
+/// Secures a connection to the member at `address`.
+pub(super) async fn secure(stream: TcpStream, address: &str, tls: &PeerTls) -> io::Result<TcpStream> {
+    let stream = stream.secure_to(address, &tls.client).await?;
     // The same authority signs certificates for others, and one of them may name a member's address.
     if !tls.admits(stream.peer_subject()) {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "its certificate is not that of a member"));
@@ -188,15 +222,17 @@ pub(super) async fn connect(address: &str, tls: &PeerTls) -> io::Result<TcpStrea
     Ok(stream)
 }
 
-/// Sends frames from `queue` until the connection breaks. Returns `Ok` when this member shuts down.
+/// Sends frames from `queue` until the connection breaks. Returns `Ok` when this member shuts down. The first
+/// acknowledgement may take `dial_time` longer, and later ones follow each other however long the link is.
 async fn send_frames(
     stream: TcpStream,
-    hello: &Hello,
+    state: &LinkState,
     first: Option<Frame>,
     queue: &mut mpsc::Receiver<Frame>,
+    dial_time: Duration,
 ) -> io::Result<()> {
     let (mut reader, mut writer) = stream.into_split();
-    let mut out: Vec<u8> = hello.encode().to_vec();
+    let mut out: Vec<u8> = state.route.hello.encode().to_vec();
     let mut written = 0;
     let mut acks = Acks::default();
     if let Some(first) = first {
@@ -205,12 +241,22 @@ async fn send_frames(
     let mut incoming = [0; 64];
     let mut alarm = sleep_until(Instant::now());
     let mut alarm_set = false;
+    // The last part of the timeout counts from when it is noticed, so a process that was paused first reads what came.
+    let (mut timeout, mut overdue) = (SILENCE - ACK_DELAY + dial_time, None);
     loop {
         tokio::select! {
             biased;
             read = reader.read(&mut incoming) => match read? {
                 0 => return Err(io::ErrorKind::ConnectionReset.into()),
-                n => acks.received(&incoming[..n], Instant::now()),
+                n => {
+                    acks.received(&incoming[..n], Instant::now());
+                    if acks.is_greeted && state.connection.get() == Connection::Old {
+                        state.connection.set(Connection::Current);
+                    }
+                    if acks.acknowledged > 0 {
+                        timeout = SILENCE - ACK_DELAY;
+                    }
+                }
             },
             wrote = writer.write(&out[written..]), if written < out.len() => {
                 match wrote? {
@@ -232,13 +278,14 @@ async fn send_frames(
                 }
                 if !alarm_set {
                     alarm_set = true;
-                    alarm = sleep_until(Instant::now() + ACK_TIMEOUT);
+                    alarm = sleep(timeout);
                 }
             }
             () = &mut alarm, if alarm_set => match acks.oldest_unacknowledged {
                 None => alarm_set = false,
-                Some(since) if Instant::now() - since >= ACK_TIMEOUT => return Err(io::ErrorKind::TimedOut.into()),
-                Some(since) => alarm = sleep_until(since + ACK_TIMEOUT),
+                Some(since) if overdue == Some(since) => return Err(io::ErrorKind::TimedOut.into()),
+                Some(since) if since.elapsed() >= timeout => (overdue, alarm) = (Some(since), sleep(ACK_DELAY)),
+                Some(since) => alarm = sleep_until(since + timeout),
             },
         }
     }
@@ -261,6 +308,8 @@ fn encode(out: &mut Vec<u8>, frame: &Frame) -> u64 {
 struct Acks {
     sent: u64,
     acknowledged: u64,
+    /// True once 0 frames were acknowledged.
+    is_greeted: bool,
     /// Time since which a sent frame has been waiting for an acknowledgement, counted from the last progress.
     oldest_unacknowledged: Option<Instant>,
     /// The first bytes of an incomplete acknowledgement.
@@ -278,6 +327,7 @@ impl Acks {
         while let Some((number, _)) = self.partial.split_first_chunk::<8>() {
             let number = u64::from_le_bytes(*number);
             self.partial.advance(8);
+            self.is_greeted |= number == 0;
             if number > self.acknowledged {
                 self.acknowledged = number;
                 self.oldest_unacknowledged = (number < self.sent).then_some(now);

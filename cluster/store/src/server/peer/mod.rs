@@ -5,6 +5,6 @@ mod inbound;
 pub mod inquiry;
 mod link;
 
-pub use frame::{Frame, Hello, MAX_FRAME, Purpose, Report};
+pub use frame::{Frame, Hello, MAX_FRAME, Pong, Purpose, Report};
 pub use inbound::{PeerListener, callers};
-pub use link::{Links, Route, dial};
+pub use link::{Connection, Links, Route, dial};

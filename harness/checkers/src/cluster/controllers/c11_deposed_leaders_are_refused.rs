@@ -47,7 +47,8 @@ fn writes(world: &World<'_>, findings: &mut Findings) {
 }
 
 fn leases(world: &World<'_>, findings: &mut Findings) {
-    // Holder of each epoch, by the UID of the Lease. A released Lease has no holder.
+    // Holder of each epoch, by the UID of the Lease. A released Lease has no holder, and a reserved one names no
+    // process.
     let mut holders: BTreeMap<(&str, i32), &str> = BTreeMap::new();
     for commit in world.commits.iter().filter(|commit| commit.key.starts_with(LEASES)) {
         let Some(Object::Lease(new)) = commit.new.as_deref() else { continue };
@@ -63,7 +64,7 @@ fn leases(world: &World<'_>, findings: &mut Findings) {
             }
         }
         let (holder, epoch) = now;
-        if holder.is_empty() {
+        if holder.is_empty() || holder.ends_with('_') {
             continue;
         }
         let first = *holders.entry((uid, epoch)).or_insert(holder);

@@ -360,7 +360,7 @@ impl Stage {
         turns.iter().for_each(|turn| self.turn_cloud(turn));
         actions.iter().for_each(|action| self.act(*action));
         self.disrupt_application();
-        self.delay_ns.set(lock(&self.injector).delay_of_majority_ns(self.config.members));
+        self.delay_ns.set(lock(&self.injector).delay_of_majority_ns(&self.config));
     }
 
     pub(crate) fn act(&self, action: Action) {

@@ -14,6 +14,7 @@ pub struct Layer {
 pub const LAYERS: &[Layer] = &[
     Layer { folder: "cluster/rt/allocator", may_use: &[] },
     Layer { folder: "cluster/rt/commit", may_use: &[] },
+    Layer { folder: "cluster/rt/health", may_use: &[] },
     Layer { folder: "cluster/rt/mark", may_use: &[] },
     Layer { folder: "cluster/rt/remedy", may_use: &[] },
     Layer { folder: "cluster/rt", may_use: &["mark"] },
@@ -22,7 +23,7 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "cluster/rt/linux", may_use: &["mark", "rt"] },
     Layer { folder: "cluster/rt/streams", may_use: &["rt"] },
     Layer { folder: "cluster/store/raft", may_use: &["mark"] },
-    Layer { folder: "cluster/store", may_use: &["mark", "remedy", "rt", "raft"] },
+    Layer { folder: "cluster/store", may_use: &["health", "mark", "remedy", "rt", "raft"] },
     Layer { folder: "cluster/api", may_use: &["mark"] },
     Layer { folder: "cluster/client", may_use: &["mark", "rt", "telemetry", "api"] },
     Layer { folder: "cluster/cloud", may_use: &["rt"] },
@@ -33,7 +34,7 @@ pub const LAYERS: &[Layer] = &[
     Layer { folder: "cluster/apiserver/admission", may_use: &["api", "apply", "cel", "rbac"] },
     Layer {
         folder: "cluster/apiserver",
-        may_use: &["mark", "rt", "telemetry", "streams", "rbac", "api", "store", "apply", "crd", "admission"],
+        may_use: &["health", "mark", "rt", "telemetry", "streams", "rbac", "api", "store", "apply", "crd", "admission"],
     },
     Layer { folder: "cluster/control/controllers", may_use: &["mark", "rt", "api", "client"] },
     Layer { folder: "cluster/control/scheduler", may_use: &["mark", "rt", "telemetry", "api", "client"] },
@@ -64,6 +65,7 @@ pub const LAYERS: &[Layer] = &[
     Layer {
         folder: "cluster/seaworthy/roles",
         may_use: &[
+            "health",
             "mark",
             "remedy",
             "rt",
