@@ -77,10 +77,12 @@ impl<T> Pending<T> {
         std::mem::take(&mut self.waiting).into_values().map(|(_, waiter)| waiter).collect()
     }
 
+    /// Returns the proposal with this id, if it still waits.
     pub fn get_mut(&mut self, id: u64) -> Option<&mut T> {
         self.waiting.get_mut(&id).map(|(_, waiter)| waiter)
     }
 
+    /// Returns the proposals with their ids, oldest first.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut T)> {
         self.waiting.iter_mut().map(|(id, (_, waiter))| (*id, waiter))
     }

@@ -48,6 +48,7 @@ const WITHOUT_KNOB: &[(&str, &[&str])] = &[
     ("only tests or hollow containers have it", &["tests", "scheduler/cost.rs", "node/hollow/"]),
     ("the kernel runs it, and long faults outlast it", &["SILENCE_TIMEOUT"]),
     ("it is no timer", &["CERTIFICATES_BACKDATED", "SELF_SIGNED_LIFETIME", "HOOK_TIMEOUT"]),
+    ("it is pure, and its model outlasts it", &["rt/health/"]),
 ];
 
 /// Returns the name of the constant that a line defines, if it is a duration of over a minute.
