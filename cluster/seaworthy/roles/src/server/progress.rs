@@ -95,16 +95,16 @@ impl Monitor {
         let mut scheduler = self.scheduler.as_ref().map(|it| Leader::new(it, &self.failures, |pace| pace.scheduler));
         let pace = self.failures.attempts("keep pace").with_patience(Duration::ZERO);
         let is_frozen = self.store.is_clock_frozen();
-        // The number of the last check that has waited for the store to be ready.
-        let mut excused = None;
+        // The number of the last check that has waited for the store to be ready, and the time until which it did.
+        let (mut excused, mut is_withdrawn) = (None, false);
         for ticks in 0..=u64::MAX {
             // Without timers, the others' notice that the clock stands still is the only tick.
             let freezes = is_frozen.changed();
             let ((now, pause), unready, Checks { gauge, count }) = (clock.tick(), self.store.unready(), checks.get());
             peers.follow(&self.store.roster(), self.store.member(), &self.client, clock);
             if unready.is_some() {
-                excused = Some(count);
-            } else if excused.take_if(|excused| count > *excused + 1).is_some() {
+                excused = Some((count, now));
+            } else if excused.take_if(|(excused, _)| count > *excused + 1).is_some() {
                 api.forget_delays();
                 [&mut controllers].into_iter().chain(&mut scheduler).for_each(|it| it.judge.forget_delays());
             }
@@ -116,9 +116,11 @@ impl Monitor {
                 step if gauge.delay(now) >= Role::API.late => self.describe(step),
                 _ => "its round trips to the other servers take long; check its network and load".to_owned(),
             };
-            let delay = gauge.delay(now).max(of_store);
+            // A server that has stayed in service during that wait must not withdraw just when it ends.
+            let ready_at = excused.filter(|_| unready.is_none() && !is_withdrawn).map_or(Duration::ZERO, |(_, at)| at);
+            let delay = gauge.delay(now).min(now - ready_at).max(of_store);
             let situation = Situation { now, pause, peers: &peers, delay, cause: &cause, unready };
-            self.judge_api(&mut api, &situation, &pace);
+            is_withdrawn = self.judge_api(&mut api, &situation, &pace);
             let controllers = controllers.judge(&situation);
             let scheduler = scheduler.as_mut().and_then(|it| it.judge(&situation));
             // A server that is not ready is better than no other, however quick its reads are.
@@ -138,7 +140,8 @@ impl Monitor {
         }
     }
 
-    fn judge_api(&self, judge: &mut Judge, situation: &Situation<'_>, pace: &Attempts) {
+    /// Returns whether the server is withdrawn.
+    fn judge_api(&self, judge: &mut Judge, situation: &Situation<'_>, pace: &Attempts) -> bool {
         let &Situation { now, pause, peers, delay, cause, ref unready } = situation;
         let candidates = &peers.candidates(now, |pace| pace.api);
         let verdict = judge.step(now, View { delay, pause, is_holder: true, candidates, servers: peers.servers() });
@@ -154,6 +157,7 @@ impl Monitor {
         }
         self.stall.set(stall);
         self.core.set_withdrawn(unready.clone().or(problem).filter(|_| withdraws));
+        withdraws
     }
 
     fn describe(&self, step: CheckStep) -> String {
