@@ -141,8 +141,9 @@ impl Judge {
         let backoff = self.role.backoff(view.servers);
         let is_better = |&&Candidate { report: other, age, .. }: &&Candidate| {
             // A fault of all servers is not in older reports, so each is compared with the delay here at its time.
-            let then = view.delay.min(waited.saturating_sub(age));
-            let is_quicker = is_due && then > late && other.delay.saturating_mul(ADVANTAGE) <= then;
+            let waited_then = waited.saturating_sub(age);
+            let then = view.delay.min(waited_then);
+            let is_quicker = is_due && waited_then > late && other.delay.saturating_mul(ADVANTAGE) <= then;
             if view.is_holder {
                 is_quicker && (other.failed_ago.is_none() || waited >= backoff)
             } else {
