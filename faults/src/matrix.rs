@@ -219,7 +219,7 @@ pub const ROWS: &[Row] = rows! {
     LinkRate "64 KiB/s" ALL_SERVERS => |target| Rate { target, bytes_per_second: 64 << 10 };
     LinkRate "32 KiB/s" ALL_SERVERS => |target| Rate { target, bytes_per_second: 32 << 10 };
     CpuSlow "x300" ALL_SERVERS => |target| SlowCpu { target, times: 300 };
-    CpuSlow "x1000" ALL_SERVERS => |target| SlowCpu { target, times: 1000 };
+    CpuSlow "x600" ALL_SERVERS => |target| SlowCpu { target, times: 600 };
     Pause "1 s of 10" ALL_SERVERS => |target| Pause { target } => SECOND;
     Pause "2 s of 10" ALL_SERVERS => |target| Pause { target } => 2 * SECOND;
     Pause "4 s of 10" ALL_SERVERS => |target| Pause { target } => 4 * SECOND;

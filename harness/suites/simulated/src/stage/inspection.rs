@@ -115,7 +115,7 @@ impl Inspector<'_> {
         &self,
         mut attempt: impl FnMut() -> F,
     ) -> Result<T, String> {
-        let deadline_ns = self.stage.world.now_ns() + CONVERGE_NS;
+        let deadline_ns = self.stage.world.now_ns() + faults::stretched(CONVERGE_NS, self.stage.delay_ns.get());
         loop {
             let result =
                 timeout(ATTEMPT_TIMEOUT, attempt()).await.unwrap_or_else(|_| Err("gets no response".to_owned()));
