@@ -180,6 +180,9 @@ pub struct ServerEvidence {
     pub clock_error_s: i64,
     /// The output of `seaworthy status` on its host, if that failed.
     pub status: Option<String>,
+    /// The name of each remedy in that output, with the names of the machines that it is for, if it has any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub advice: Vec<(String, Vec<String>)>,
 }
 
 impl Survey {

@@ -1,9 +1,10 @@
 //! The next steps that error messages, logs and `seaworthy status` advise when a cluster needs repair.
 //!
-//! A message prints a [`Remedy`] instead of its own advice. The simulated administrator finds remedies in the output
-//! and follows them, so trials test the sentences that people read. A remedy applies to the machine that printed it, or
-//! in `status` to the machines whose names begin the line.
+//! A message prints a [`Remedy`] instead of its own advice: its text, and then its name in brackets. Programs read
+//! only the name, which survives every way that a message takes, such as a peer's refusal, a Node's condition or a log.
+//! A remedy applies to the machine that printed it, unless `status` names others.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 macro_rules! remedies {
@@ -16,6 +17,13 @@ macro_rules! remedies {
 
         impl Remedy {
             pub const ALL: &[Self] = &[$(Self::$name),*];
+
+            /// Returns its identifier. Users' scripts rely on it, so it must not change.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)*
+                }
+            }
 
             /// Returns the advice, as a clause without a full stop.
             pub fn text(self) -> &'static str {
@@ -73,21 +81,21 @@ remedies! {
 }
 
 impl Remedy {
-    /// Returns the remedies in a message, except those that occur only as part of another remedy.
+    /// Returns the remedy with this identifier.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|it| it.name() == name)
+    }
+
+    /// Returns the remedies that a message names, each once.
     pub fn find(message: &str) -> Vec<Self> {
-        let count = |text: &str, remedy: Self| text.matches(remedy.text()).count();
-        let stands_alone = |remedy: &Self| {
-            let others = Self::ALL.iter().filter(|other| *other != remedy);
-            let inside: usize = others.map(|other| count(other.text(), *remedy) * count(message, *other)).sum();
-            count(message, *remedy) > inside
-        };
-        Self::ALL.iter().copied().filter(stands_alone).collect()
+        let names = message.split('[').skip(1).filter_map(|rest| Some(rest.split_once(']')?.0));
+        BTreeSet::from_iter(names.filter_map(Self::named)).into_iter().collect()
     }
 }
 
 impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.text())
+        write!(f, "{} [{}]", self.text(), self.name())
     }
 }
 
@@ -96,12 +104,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_remedy_text_matches_only_that_remedy() {
+    fn a_remedy_is_found_by_its_name_and_not_by_its_words() {
         for remedy in Remedy::ALL {
             assert_eq!(Remedy::find(&format!("s1: it failed; {remedy}.")), [*remedy]);
         }
         let both = format!("{}, or {}", Remedy::RejoinOrRecover, Remedy::Rejoin);
         assert_eq!(Remedy::find(&both), [Remedy::Rejoin, Remedy::RejoinOrRecover]);
-        assert_eq!(Remedy::find("it failed"), []);
+        assert_eq!(Remedy::find(&format!("[::1] failed; {}", Remedy::Rejoin.text())), []);
     }
 }

@@ -1,5 +1,6 @@
 //! `seaworthy rotate`: replaces a token or a key on all servers.
 
+use super::output::OutputArgs;
 use super::{ClusterArgs, Failure};
 use crate::cli::console::say;
 use crate::pki::keyring::KeyKind;
@@ -8,6 +9,7 @@ use crate::server::keys::{Impact, KeyState, Phase};
 use clap::{Args, Subcommand};
 use remedy::Remedy;
 use rt::time::{Instant, sleep};
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -49,7 +51,7 @@ enum Target {
     #[command(subcommand)]
     ServiceAccountKey(Step),
     /// Show each key and the progress of its rotation.
-    Status,
+    Status(OutputArgs),
 }
 
 #[derive(Clone, Copy, Debug, Subcommand)]
@@ -75,7 +77,10 @@ pub async fn run(args: RotateArgs) -> Result<(), Failure> {
         Target::EncryptionKey => rotate_automatically(&admin, KeyKind::EncryptionKey).await,
         Target::Authority(step) => run_step(&admin, KeyKind::Authority, step).await,
         Target::ServiceAccountKey(step) => run_step(&admin, KeyKind::ServiceAccountKey, step).await,
-        Target::Status => Ok(say(&table(&admin.get("keys").await?))?),
+        Target::Status(output) => {
+            let states: States = admin.get("keys").await?;
+            output.print(&Vec::from_iter(states.into_iter().map(Progress::new)), |all| table(all))
+        }
     }
 }
 
@@ -233,18 +238,38 @@ fn outcome(kind: KeyKind, phase: Phase) -> &'static str {
     }
 }
 
-fn table(states: &States) -> String {
+/// A line of `rotate status`.
+#[derive(Serialize)]
+struct Progress {
+    key: KeyKind,
+    #[serde(flatten)]
+    state: KeyState,
+    /// The command that continues an unfinished rotation.
+    next: Option<String>,
+}
+
+impl Progress {
+    fn new((key, state): (KeyKind, KeyState)) -> Self {
+        let from = match state.phase {
+            Phase::Settled => None,
+            Phase::Trusting if state.lacks_new_key => Some(Phase::Settled),
+            Phase::Trusting | Phase::Switched => Some(state.phase),
+        };
+        Self { key, next: from.map(|phase| phase.next_command(key)), state }
+    }
+}
+
+fn table(all: &[Progress]) -> String {
     let mut text = format!("{:21}{:14}{:22}STATE", "KEY", "FINGERPRINT", "SINCE");
-    for (kind, KeyState { phase, since, fingerprint, waiting, lacks_new_key }) in states {
+    for Progress { key: kind, state: KeyState { phase, since, fingerprint, waiting, lacks_new_key }, next } in all {
         let mut state = match phase {
             Phase::Settled if fingerprint.is_some() => "in use".to_owned(),
             Phase::Settled => format!("off; next: {}", phase.next_command(*kind)),
-            Phase::Trusting if *lacks_new_key => {
-                format!("the new key is missing here; next: {}", Phase::Settled.next_command(*kind))
-            }
-            Phase::Trusting => format!("trusting both; next: {}", phase.next_command(*kind)),
-            Phase::Switched => format!("switched; next: {}", phase.next_command(*kind)),
+            Phase::Trusting if *lacks_new_key => "the new key is missing here".to_owned(),
+            Phase::Trusting => "trusting both".to_owned(),
+            Phase::Switched => "switched".to_owned(),
         };
+        state.extend(next.iter().map(|next| format!("; next: {next}")));
         if !waiting.is_empty() {
             state += &format!("; waiting for {}", waiting.join(", "));
         }

@@ -2,7 +2,7 @@
 
 use super::output::{OutputArgs, size, table};
 use super::{ClusterArgs, Failure};
-use crate::server::status::{ClusterStatus, MemberStatus, Portion, ServerStatus};
+use crate::server::status::{ClusterStatus, MemberStatus, Portion, Problem, ServerStatus};
 use clap::Args;
 use remedy::Remedy;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +37,7 @@ pub async fn run(args: StatusArgs) -> Result<(), Failure> {
     let is_member = |name: &&str| status.members.iter().any(|it| it.member.server.name == *name);
     if let Some(name) = admin.home().filter(|name| status.problems.is_empty() && !is_member(name)) {
         let problem = "this machine's server is no member of the cluster that responded";
-        status.problems.push(format!("{name}: {problem}; {}, and read its log", Remedy::StartAsUsual));
+        status.add(&Problem::of([name], format!("{problem}; {}, and read its log", Remedy::StartAsUsual)));
     }
     args.output.print(&status, text)?;
     if status.problems.is_empty() { Ok(()) } else { Err(Failure::Failed("the cluster needs attention".to_owned())) }

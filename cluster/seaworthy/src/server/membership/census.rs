@@ -280,7 +280,7 @@ mod tests {
             _ => (server(id).api, Probed::Silent(String::new())),
         };
         let obstacle = Census((1..).zip(servers.chars()).map(probed).collect()).obstacle()?;
-        Some([obstacle.refusal("", Remedy::GiveToken.text()), obstacle.remedy()].map(|text| Remedy::find(&text)))
+        Some([obstacle.refusal("", &Remedy::GiveToken.to_string()), obstacle.remedy()].map(|text| Remedy::find(&text)))
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::Ranges;
 use crate::server::options::ServerOptions;
+use crate::server::status::Problem;
 use remedy::Remedy;
 use roles::{Failover, StoreHandle};
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,19 +64,19 @@ fn set(values: impl IntoIterator<Item = impl ToString>) -> String {
 
 /// Returns a problem for each server that lacks a `--tls-name` which clients may use for it: one that two others share,
 /// or any if it has none. Servers may also have names of their own.
-pub(crate) fn missing_names(servers: &[(&str, &BTreeSet<String>)]) -> Vec<String> {
+pub(crate) fn missing_names(servers: &[(&str, &BTreeSet<String>)]) -> Vec<Problem> {
     let problem = |(server, own): &(&str, &BTreeSet<String>)| {
         let mut lacking = servers.iter().flat_map(|(_, names)| names.difference(own));
         let is_shared = |name| servers.iter().filter(|(_, names)| names.contains(name)).count() > 1;
         let name = lacking.find(|name| own.is_empty() || is_shared(*name))?;
-        Some(format!("{server}: it lacks the --tls-name {name}; {}", Remedy::UseClusterSettings))
+        Some(Problem::of([*server], format!("it lacks the --tls-name {name}; {}", Remedy::UseClusterSettings)))
     };
     servers.iter().filter_map(problem).collect()
 }
 
 /// Returns a problem for each value that differs from the most common one. The first server breaks ties. A server that
 /// does not report a flag, such as one of an older release, matches any value.
-pub(crate) fn differences(servers: &[(&str, &Settings)]) -> Vec<String> {
+pub(crate) fn differences(servers: &[(&str, &Settings)]) -> Vec<Problem> {
     let flags: BTreeSet<&String> = servers.iter().flat_map(|(_, settings)| settings.keys()).collect();
     let mut problems = Vec::new();
     for flag in flags {
@@ -90,13 +91,14 @@ pub(crate) fn differences(servers: &[(&str, &Settings)]) -> Vec<String> {
         let Some(((usual, most), rest)) = groups.split_first() else { continue };
         let shown = |value: &str| if value.is_empty() { "not set".to_owned() } else { value.to_owned() };
         problems.extend(rest.iter().map(|(value, names)| {
-            let (names, most, remedy) = (names.join(", "), most.join(", "), Remedy::UseClusterSettings);
+            let (most, remedy) = (most.join(", "), Remedy::UseClusterSettings);
             let forget = if usual.is_empty() {
                 format!(", and --forget {}", flag.trim_start_matches('-'))
             } else {
                 String::new()
             };
-            format!("{names}: {flag} is {}, but {} on {most}; {remedy}{forget}", shown(value), shown(usual))
+            let text = format!("{flag} is {}, but {} on {most}; {remedy}{forget}", shown(value), shown(usual));
+            Problem::of(names.iter().copied(), text)
         }));
     }
     problems
@@ -113,7 +115,7 @@ mod tests {
         let mut options = ServerOptions::default();
         options.disabled.insert("traefik").unwrap();
         let (other, older) = (of(Ranges::default(), &options), Settings::new());
-        assert_eq!(differences(&[("s1", &usual), ("s2", &older), ("s3", &usual)]), [""; 0]);
+        assert_eq!(differences(&[("s1", &usual), ("s2", &older), ("s3", &usual)]), []);
         let found = [
             differences(&[("s1", &other), ("s2", &usual), ("s3", &usual)]),
             differences(&[("s1", &other), ("s2", &usual), ("s3", &older)]),
@@ -121,6 +123,6 @@ mod tests {
         expect![[r#"
             s1: --disable is ingress, but not set on s2, s3; restart it with the same flags as the other servers, and --forget disable
             s2: --disable is not set, but ingress on s1; restart it with the same flags as the other servers"#]]
-        .assert_eq(&found.concat().join("\n"));
+        .assert_eq(&Vec::from_iter(found.iter().flatten().map(Problem::to_string)).join("\n"));
     }
 }

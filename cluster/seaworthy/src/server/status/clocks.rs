@@ -1,28 +1,29 @@
 //! Compares the clocks of servers. Does no I/O.
 
+use super::Problem;
 use crate::server::admin::clock::{MAX_SKEW_SECONDS, describe};
 use remedy::Remedy;
 
 /// Returns clock problems, given each server's name and its offset in seconds from a common reference. If most clocks
 /// agree, the others are assumed to be wrong.
-pub(super) fn compare(clocks: &[(&str, i64)]) -> Vec<String> {
+pub(super) fn compare(clocks: &[(&str, i64)]) -> Vec<Problem> {
     let mut sorted = clocks.to_vec();
     sorted.sort_by_key(|(_, offset)| *offset);
     let (Some(&(slowest, least)), Some(&(fastest, most))) = (sorted.first(), sorted.last()) else { return Vec::new() };
     if most - least <= MAX_SKEW_SECONDS {
         return Vec::new();
     }
-    let names = |clocks: &[(&str, i64)]| clocks.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
     let (_, median) = sorted[sorted.len() / 2];
     let (right, wrong): (Vec<_>, Vec<_>) =
         clocks.iter().copied().partition(|(_, offset)| (offset - median).abs() <= MAX_SKEW_SECONDS / 2);
     let remedy = Remedy::CorrectClock;
     if right.len() <= wrong.len() {
-        let (all, difference) = (names(clocks), describe(most - least));
-        return vec![format!("{all}: the clock of {fastest} is {difference} that of {slowest}; {remedy}")];
+        let text = format!("the clock of {fastest} is {} that of {slowest}; {remedy}", describe(most - least));
+        return vec![Problem::of(clocks.iter().map(|(name, _)| *name), text)];
     }
+    let right = Vec::from_iter(right.iter().map(|(name, _)| *name)).join(", ");
     let problem = |(name, offset): &(&str, i64)| {
-        format!("{name}: its clock is {} those of {}; {remedy}", describe(offset - median), names(&right))
+        Problem::of([*name], format!("its clock is {} those of {right}; {remedy}", describe(offset - median)))
     };
     wrong.iter().map(problem).collect()
 }
@@ -34,7 +35,7 @@ mod tests {
 
     fn check(offsets: &[i64], expected: Expect) {
         let clocks: Vec<_> = ["s1", "s2", "s3"].into_iter().zip(offsets.iter().copied()).collect();
-        expected.assert_eq(&compare(&clocks).join("\n"));
+        expected.assert_eq(&Vec::from_iter(compare(&clocks).iter().map(Problem::to_string)).join("\n"));
     }
 
     #[test]

@@ -12,6 +12,7 @@ pub(crate) mod metrics;
 mod problems;
 mod usage;
 
+pub(crate) use problems::Problem;
 pub use usage::{Portion, Usage};
 
 use crate::server::admin::clock::{self, Unverified};
@@ -20,6 +21,7 @@ use crate::server::membership::{MemberInfo, MemberList, MemberRole, Tracker};
 use api::Status;
 use apiserver::{BoxFuture, ExtensionRequest, ExtensionResponse};
 use client::{Client, ClientConfig, JSON, Method};
+use remedy::Remedy;
 use roles::alarm::leader_of;
 use roles::{CONTROLLERS, SCHEDULER, StoreHandle};
 use rt::time::{Timestamp, sleep, timeout};
@@ -55,6 +57,18 @@ pub struct ClusterStatus {
     pub last_snapshot: Option<LastSnapshot>,
     /// Conditions that need attention, each a sentence with its remedy.
     pub problems: Vec<String>,
+    /// The remedies of those problems, for programs.
+    #[serde(default)]
+    pub advice: Vec<Advice>,
+}
+
+/// A remedy, and the machines that it is for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Advice {
+    /// The [name](Remedy::name) of the remedy, which this release may not know.
+    pub remedy: String,
+    /// The names of servers or nodes. None if it is for the whole cluster.
+    pub names: Vec<String>,
 }
 
 /// A member with its reported status.
@@ -193,7 +207,7 @@ impl ClusterStatus {
             lag: answer.status.as_ref().ok().map(|server| newest - server.applied),
             status: answer.status.clone().ok(),
         };
-        Self {
+        let mut status = Self {
             cluster_id,
             leader: leader.map(|(member, _)| member.server.name.clone()),
             controllers: None,
@@ -201,8 +215,18 @@ impl ClusterStatus {
             usage: None,
             members: responses.iter().map(status).collect(),
             last_snapshot: snapshots.max_by_key(|snapshot| snapshot.unix_seconds),
-            problems: problems::of_cluster(&responses, own, newest, now),
-        }
+            problems: Vec::new(),
+            advice: Vec::new(),
+        };
+        problems::of_cluster(&responses, own, newest, now).iter().for_each(|problem| status.add(problem));
+        status
+    }
+
+    /// Adds a problem, and its remedies.
+    pub(crate) fn add(&mut self, problem: &Problem) {
+        let advice = |remedy: Remedy| Advice { remedy: remedy.name().to_owned(), names: problem.names.clone() };
+        self.advice.extend(Remedy::find(&problem.text).into_iter().map(advice));
+        self.problems.push(problem.to_string());
     }
 }
 

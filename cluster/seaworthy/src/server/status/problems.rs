@@ -8,6 +8,7 @@ use remedy::Remedy;
 use roles::alarm::{CHANGE_MEMBERS, HEAR, RELY_ON, SERVE};
 use rt::time::Timestamp;
 use std::collections::BTreeMap;
+use std::fmt;
 use store::Format;
 use telemetry::Failure;
 
@@ -24,6 +25,26 @@ const CERTIFICATE_DAYS: i64 = 90;
 const AUTHORITY_DAYS: i64 = 365;
 /// Age of the last snapshot at which backups seem to have stopped.
 const SNAPSHOT_DAYS: i64 = 35;
+
+/// A condition that needs attention.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Problem {
+    /// The servers or nodes that have it. None if it is one of the whole cluster.
+    pub(super) names: Vec<String>,
+    pub(super) text: String,
+}
+
+impl Problem {
+    pub(crate) fn of<'a>(names: impl IntoIterator<Item = &'a str>, text: String) -> Self {
+        Self { names: names.into_iter().map(str::to_owned).collect(), text }
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}{}", self.names.join(", "), if self.names.is_empty() { "" } else { ": " }, self.text)
+    }
+}
 
 /// Accepts the response from a member's address only if it comes from that member.
 pub(super) fn identify(cluster_id: &str, member: &MemberInfo, status: ServerStatus) -> Result<ServerStatus, Absence> {
@@ -43,7 +64,7 @@ pub(super) fn of_cluster(
     own: &str,
     newest: u64,
     now: Timestamp,
-) -> Vec<String> {
+) -> Vec<Problem> {
     let offsets = answers.iter().filter_map(|(member, answer)| Some((&*member.server.name, answer.offset_seconds?)));
     let clocks = clocks::compare(&offsets.collect::<Vec<_>>());
     let mut grouped: Vec<(String, Vec<&str>)> = Vec::new();
@@ -75,18 +96,18 @@ pub(super) fn of_cluster(
             }
         }
     }
-    let named = grouped.into_iter().map(|(problem, names)| format!("{}: {problem}", names.join(", ")));
+    let named = grouped.into_iter().map(|(problem, names)| Problem::of(names, problem));
     let running =
         answers.iter().filter_map(|(member, answer)| Some((&*member.server.name, answer.status.as_ref().ok()?)));
     let tls_names: Vec<_> =
         running.clone().filter_map(|(name, it)| Some((name, it.report.tls_names.as_ref()?))).collect();
     let settings: Vec<_> = running.map(|(name, server)| (name, &server.report.settings)).collect();
     let has_invalid = answers.iter().any(|(_, answer)| answer.status == Err(Absence::Unverified(Unverified::Validity)));
-    let majority = majority(answers).filter(|_| clocks.is_empty() && !has_invalid);
+    let majority = majority(answers).filter(|_| clocks.is_empty() && !has_invalid).map(|text| Problem::of([], text));
     // The most advanced server has the latest records.
     let latest = answers.iter().filter_map(|(_, answer)| answer.status.as_ref().ok()).filter(|it| it.applied == newest);
     let nodes: BTreeMap<_, _> = latest.flat_map(|server| &server.report.nodes).collect();
-    let nodes = nodes.into_iter().map(|(node, problem)| format!("{node}: {problem}"));
+    let nodes = nodes.into_iter().map(|(node, problem)| Problem::of([node.as_str()], problem.clone()));
     let settings = settings::differences(&settings).into_iter().chain(settings::missing_names(&tls_names));
     majority.into_iter().chain(clocks).chain(named).chain(settings).chain(nodes).collect()
 }
@@ -169,7 +190,7 @@ pub(super) fn of_server(server: &ServerStatus, now: Timestamp) -> Vec<String> {
         .filter(|days| *days >= SNAPSHOT_DAYS)
         .map(|days| format!("the last snapshot is {days} days old; {}", Remedy::ScheduleSnapshots));
     let mut certificates = of_certificates(&server.report, now);
-    let needs_rotation = certificates.iter().any(|it| it.contains(Remedy::RotateAuthority.text()));
+    let needs_rotation = certificates.iter().any(|it| Remedy::find(it).contains(&Remedy::RotateAuthority));
     if needs_rotation && (1..Format::ROSTER.number()).contains(&server.store_format) {
         certificates.push(format!(
             "store format {} allows no rotation; {}",

@@ -347,27 +347,19 @@ impl Administrator {
         let has_data =
             |host: &Host| ["store/VERSION", "UNFINISHED"].iter().any(|file| !shell.data_file(*host, file).is_empty());
         // A server that has lost its files has its data until it stops.
-        let has_data_in_memory = |host: &Host| {
-            let status = server(host).and_then(|it| it.status.as_deref()).unwrap_or_default();
-            status.contains(Remedy::ReturnFiles.text())
-        };
+        let advice = |host: &Host| server(host).map(|it| remedies::of_status(it, *host, &site)).unwrap_or_default();
+        let has_data_in_memory = |host: &Host| advice(host).iter().any(|it| it.remedy == Remedy::ReturnFiles);
         situation.survivors.retain(|host| has_data(host) || has_data_in_memory(host));
         situation.survivors.sort_by_key(|host| std::cmp::Reverse(self.progress.get(host)));
-        for host in site.servers() {
-            let status = server(&host).and_then(|it| it.status.as_deref()).unwrap_or_default();
-            situation.advice.extend(remedies::read(status, host, true, &site));
-        }
-        situation
-            .advice
-            .extend(self.refusal.iter().flat_map(|(host, error)| remedies::read(error, *host, false, &site)));
-        for host in &situation.failing {
-            situation.advice.extend(remedies::read(&shell.service_log(*host).join("\n"), *host, false, &site));
+        situation.advice.extend(site.servers().iter().flat_map(advice));
+        let logs = situation.failing.iter().map(|host| (*host, shell.service_log(*host).join("\n")));
+        for (host, text) in logs.chain(self.refusal.clone()) {
+            situation.advice.extend(remedies::of_messages(&text, host, &site));
         }
         if let Some(host) = site.working.first() {
-            let table = shell.run_quietly(*host, &Arguments::of("rotate status")).await.stdout;
-            let unfinished = table.lines().filter(|line| !line.contains(" off;"));
-            let next = unfinished.filter_map(|line| line.split_once("next: ")?.1.split(';').next());
-            situation.rotation_steps = next.map(str::to_owned).collect();
+            let output = shell.run_quietly(*host, &Arguments::of("rotate status").with("output", "json")).await;
+            let keys: Vec<serde_json::Value> = serde_json::from_str(&output.stdout).unwrap_or_default();
+            situation.rotation_steps = keys.iter().filter_map(|it| it["next"].as_str()).map(str::to_owned).collect();
         }
         situation
     }

@@ -1,11 +1,11 @@
-//! Turns printed remedies into procedures. Does no I/O.
+//! Turns remedies into procedures. Does no I/O.
 //!
 //! The administrator takes the mildest remedy first, and one that may lose data only after waiting. Besides remedies,
 //! it knows only that a failing service may have a typo in its flags, and which machines belong to its cluster.
 
 use super::runbook::{self, flatten};
 use super::site::{Action, Arguments, Host, Site};
-use record::Survey;
+use record::{ServerEvidence, Survey};
 use remedy::Remedy;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,25 +41,24 @@ pub(super) struct Situation {
 /// The remedies for a server that its API sends to clients. In an agent's log, they are not about the agent's machine.
 const QUOTED_BY_AGENTS: [Remedy; 3] = [Remedy::ReturnFiles, Remedy::GiveJoin, Remedy::RestoreSnapshot];
 
-/// Returns the advice in the log of `host`, or in the problems that `status` lists there.
-pub(super) fn read(text: &str, host: Host, is_status: bool, site: &Site) -> Vec<Advice> {
+/// Returns the advice in the log of `host`, or in the error of a command there.
+pub(super) fn of_messages(text: &str, host: Host, site: &Site) -> Vec<Advice> {
+    let is_quoted = |remedy: &Remedy| matches!(host, Host::Node(_)) && QUOTED_BY_AGENTS.contains(remedy);
+    let remedies = Remedy::find(text).into_iter().filter(|remedy| !is_quoted(remedy));
+    remedies.map(|remedy| Advice { remedy, name: site.name(host), host: Some(host) }).collect()
+}
+
+/// Returns the advice that `status` gives on `host`.
+pub(super) fn of_status(server: &ServerEvidence, host: Host, site: &Site) -> Vec<Advice> {
     let mut advice = Vec::new();
-    for line in text.lines() {
-        let names = line.split_once(": ").map(|(names, _)| names.split(", ").collect::<Vec<_>>());
-        let names =
-            names.filter(|names| is_status && names.iter().all(|name| !name.contains(' ') && *name != "seaworthy"));
-        let is_quoted = |remedy: &Remedy| matches!(host, Host::Node(_)) && QUOTED_BY_AGENTS.contains(remedy);
-        for remedy in Remedy::find(line).into_iter().filter(|remedy| !is_quoted(remedy)) {
-            let Some(names) = &names else {
-                advice.push(Advice { remedy, name: site.name(host), host: Some(host) });
-                continue;
-            };
-            for name in names {
-                // If two machines run under one name, the clone is the one whose host name differs from it.
-                let hosts = site.units.keys().copied().filter(|host| site.name(*host) == *name);
-                let host = hosts.max_by_key(|host| (host.to_string() != *name) == (remedy == Remedy::SeparateClones));
-                advice.push(Advice { remedy, name: (*name).to_owned(), host });
-            }
+    for (remedy, names) in &server.advice {
+        let remedy = Remedy::named(remedy).expect("the servers are of this build");
+        advice.extend(names.is_empty().then(|| Advice { remedy, name: site.name(host), host: Some(host) }));
+        for name in names {
+            // If two machines run under one name, the clone is the one whose host name differs from it.
+            let hosts = site.units.keys().copied().filter(|host| site.name(*host) == *name);
+            let host = hosts.max_by_key(|host| (host.to_string() != *name) == (remedy == Remedy::SeparateClones));
+            advice.push(Advice { remedy, name: name.clone(), host });
         }
     }
     advice
@@ -71,7 +70,7 @@ pub(super) fn read(text: &str, host: Host, is_status: bool, site: &Site) -> Vec<
 pub(super) fn strangers(survey: &Survey, working: &[Host]) -> Vec<Host> {
     let Some(own) = working.first().and_then(|host| survey.servers.get(&host.to_string())) else { return Vec::new() };
     let is_stranger = |host: &Host| {
-        let is_founder = |it: &record::ServerEvidence| it.write.is_some() && it.members.is_empty();
+        let is_founder = |it: &ServerEvidence| it.write.is_some() && it.members.is_empty();
         let server = survey.servers.get(&host.to_string()).filter(|it| is_founder(it));
         server.is_some_and(|it| it.authority != own.authority) && !own.members.contains(&host.to_string())
     };

@@ -6,6 +6,7 @@ use super::users::Caller;
 use client::Method;
 use futures::future::join_all;
 use record::{OperationsEvent, ServerEvidence, Survey};
+use remedy::Remedy;
 use rt::lock;
 use rt::net::TcpStream;
 use rt::time::{sleep, timeout};
@@ -183,7 +184,7 @@ async fn examine(shell: &Shell, host: Host, caller: &Caller, write: Option<u32>)
     } else {
         server.is_starting = matches!(timeout(PAUSE, TcpStream::connect(&host.api())).await, Ok(Err(_)));
     }
-    server.status = problems(shell, host).await;
+    note_status(shell, host, &mut server).await;
     server
 }
 
@@ -196,12 +197,21 @@ async fn service_range(caller: &Caller) -> Option<String> {
     Some(text(&created["spec"]["clusterIP"]).split('.').take(2).collect::<Vec<_>>().join("."))
 }
 
-/// Returns the problems that `status` lists, one a line, or its error. Returns `None` if it succeeds.
-async fn problems(shell: &Shell, host: Host) -> Option<String> {
+/// Runs `status`. If that fails, notes its problems, one a line, or else its error, and their remedies.
+async fn note_status(shell: &Shell, host: Host, server: &mut ServerEvidence) {
     let output = shell.run_quietly(host, &Arguments::of("status").with("output", "json")).await;
-    let status: Value = serde_json::from_str(&output.stdout).unwrap_or_default();
-    let listed = status["problems"].as_array().map(|all| all.iter().map(text).collect::<Vec<_>>().join("\n"));
-    let problems = (!output.succeeded()).then(|| listed.unwrap_or(output.stderr))?;
+    if output.succeeded() {
+        return;
+    }
+    let problems = if let Ok(status) = serde_json::from_str::<Value>(&output.stdout) {
+        let texts = |list: &Value| Vec::from_iter(list.as_array().into_iter().flatten().map(text));
+        let advice = status["advice"].as_array().into_iter().flatten();
+        server.advice = advice.map(|it| (text(&it["remedy"]), texts(&it["names"]))).collect();
+        texts(&status["problems"]).join("\n")
+    } else {
+        server.advice = Remedy::find(&output.stderr).iter().map(|it| (it.name().to_owned(), Vec::new())).collect();
+        output.stderr
+    };
     shell.log(host, &format!("status: {problems}"));
-    Some(problems)
+    server.status = Some(problems);
 }

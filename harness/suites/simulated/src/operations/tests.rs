@@ -47,7 +47,7 @@ fn the_administrator_has_a_place_for_every_remedy() {
 fn an_agent_is_not_replaced_for_the_lost_files_of_its_server() {
     use remedy::Remedy::{GiveServer, ReturnFiles};
     let line = format!("this agent is waiting to join: {ReturnFiles}. If that server is gone, {GiveServer}");
-    let advice = super::remedies::read(&line, Host::Node(1), false, &Site::default());
+    let advice = super::remedies::of_messages(&line, Host::Node(1), &Site::default());
     assert_eq!(Vec::from_iter(advice.iter().map(|it| it.remedy)), [GiveServer]);
 }
 
