@@ -49,7 +49,9 @@
 //! so on; probes find them there.
 //!
 //! **`exec`.** `true`, `false`, `sleep N` and `sh -c "exit N"` do the usual. A command whose last word ends with
-//! `ready` succeeds while the program is ready. All others succeed. In a program that hangs, no command ever returns.
+//! `ready` succeeds while the program is ready, and takes as long as a response. All others succeed. In a program that
+//! hangs, no command ever returns. The exception is `listening`, which is like `ready`, but returns at once as the
+//! kernel's handshake does.
 //!
 //! **Invariant:** a container starts only once its start is on disk (`an_intent_is_durable_before_a_container_starts`).
 //!

@@ -15,6 +15,11 @@ pub trait Programs: Send + Sync + 'static {
     fn user(&self) -> Option<i64> {
         None
     }
+
+    /// Returns whether a command that asks for readiness succeeds in a program that is ready by itself.
+    fn passes(&self, _container: &ContainerSpec, _command: &[String]) -> bool {
+        true
+    }
 }
 
 /// The behaviour of a container.

@@ -56,8 +56,12 @@ impl ServerState {
         started && !self.program.never_ready && !lasting.unready && !down
     }
 
-    fn slow(&self) -> Duration {
-        self.faults.lasting(&self.target).slow.unwrap_or(self.program.slow)
+    /// Waits for as long as a response takes.
+    pub(crate) async fn delay(&self) {
+        let slow = self.faults.lasting(&self.target).slow.unwrap_or(self.program.slow);
+        if !slow.is_zero() {
+            sleep(slow).await;
+        }
     }
 }
 
@@ -121,10 +125,7 @@ async fn serve_connection(mut stream: TcpStream, state: &ServerState) -> io::Res
         if state.hangs() {
             return pending().await;
         }
-        let slow = state.slow();
-        if !slow.is_zero() {
-            sleep(slow).await;
-        }
+        state.delay().await;
         stream.write_all(respond(&request, state).as_bytes()).await?;
         stream.flush().await?;
         if request.close {
@@ -138,10 +139,7 @@ async fn health(service: String, state: &ServerState) -> Option<ServingStatus> {
     if state.hangs() {
         return pending().await;
     }
-    let slow = state.slow();
-    if !slow.is_zero() {
-        sleep(slow).await;
-    }
+    state.delay().await;
     match service.as_str() {
         "liveness" => Some(ServingStatus::Serving),
         "" | "readiness" if state.is_ready() => Some(ServingStatus::Serving),

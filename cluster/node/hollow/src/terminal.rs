@@ -30,11 +30,15 @@ impl HollowState {
             let spec = inner.state.containers.get(id).ok_or_else(|| not_found(id))?.config.clone();
             (live.server_state.clone(), spec)
         };
+        let words: Vec<&str> = command.iter().map(String::as_str).collect();
+        let silent = |code| ExecOutput { code, output: String::new() };
+        let readiness = || silent(i32::from(!server_state.is_ready() || !self.programs.passes(&spec, command)));
+        if words.last() == Some(&"listening") {
+            return Ok(readiness());
+        }
         if server_state.hangs() {
             return pending().await;
         }
-        let words: Vec<&str> = command.iter().map(String::as_str).collect();
-        let silent = |code| ExecOutput { code, output: String::new() };
         let says = |output: String| ExecOutput { code: 0, output };
         Ok(match words.as_slice() {
             ["false" | "/bin/false"] => silent(1),
@@ -50,7 +54,10 @@ impl HollowState {
                 says(spec.env.iter().map(|(name, value)| format!("{name}={value}\n")).collect())
             }
             ["hostname" | "/bin/hostname"] => says(format!("{}\n", spec.pod_name)),
-            [.., last] if last.ends_with("ready") => silent(i32::from(!server_state.is_ready())),
+            [.., last] if last.ends_with("ready") => {
+                server_state.delay().await;
+                readiness()
+            }
             _ => silent(0),
         })
     }
