@@ -118,8 +118,10 @@ assumptions! {
     /// The record has every change that a user requested. It lacks those of conformance tests, and those of an
     /// application's steps, hooks and autoscalers.
     RecordedRequests "recorded requests",
-    /// An application's pods start and stop within seconds, and become ready. It has no Job, since those never end.
+    /// An application's pods start and stop within seconds, and become ready. It has no Job or CronJob.
     QuickPods "quick pods",
+    /// An application's containers run until they are stopped: it has no Job, no hook and no code of a test.
+    LastingContainers "lasting containers",
     /// An application has no affinity between pods, and no hard topology spread, whose options the checker lacks.
     PlainPlacement "plain placement",
     /// An application has no webhook that can refuse any write, and its scenario does not fill the store.

@@ -6,6 +6,7 @@ use crate::blocks::Block;
 use crate::healing::{self, seconds};
 use crate::probes::{Longest, ProbeTally};
 use crate::summary::Summary;
+use record::Guarantee::{C109, C110, C116, C117};
 use record::{Measure, Ns, Record, Recovery, SAMPLE_NS};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -82,6 +83,15 @@ fn measures(record: &Record) -> Vec<Measure> {
         is_open,
     };
     measures.extend(longest.into_iter().map(recovery));
+    // The other tight bounds are those of recoveries.
+    let measured = record.verdicts.iter().filter(|it| [C109, C110, C116, C117].contains(&it.guarantee));
+    measures.extend(measured.filter_map(|it| {
+        Some(Measure {
+            name: format!("{}: longest time", it.guarantee.guaranteed().name),
+            ns: it.largest_ns?,
+            is_open: false,
+        })
+    }));
     measures
 }
 
@@ -92,6 +102,10 @@ impl Distribution {
         }
         self.worst = self.worst.max(other.worst);
         self.longest_open = self.longest_open.max(other.longest_open);
+    }
+
+    pub(crate) fn worst(&self) -> Option<Longest> {
+        self.worst
     }
 
     fn figures(&self) -> Figures {

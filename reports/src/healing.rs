@@ -114,7 +114,8 @@ pub(crate) fn event(recovery: Recovery) -> &'static str {
     }
 }
 
-pub(crate) fn seconds(ns: Ns) -> String {
-    let seconds = ns as f64 / 1e9;
+/// Formats a duration as all reports show it. It is rounded up to the interval of samples first.
+pub fn seconds(ns: Ns) -> String {
+    let seconds = ns.div_ceil(STEP_NS) as f64 * STEP_NS as f64 / 1e9;
     format!("{seconds:.*} s", usize::from(seconds < 10.0))
 }

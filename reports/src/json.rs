@@ -31,6 +31,9 @@ struct Facts<'a> {
     /// Missing evidence that fails no run, and the requests to an application, as sentences.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
+    /// What did not work at the end of trials that ended at rest, as sentences.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    differences: Vec<String>,
     distributions: BTreeMap<String, Figures>,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     assumptions: &'a BTreeSet<String>,
@@ -136,7 +139,14 @@ impl Summary {
             guarantees_judged: self.guarantees_judged(),
             guarantees_total: self.guarantees_total(),
             gaps: self.gaps.sentences(),
-            notes: self.notes(),
+            notes: self
+                .calls
+                .sentence()
+                .into_iter()
+                .chain(self.tolerated.sentences())
+                .chain(self.request_sentences())
+                .collect(),
+            differences: self.difference_lines(),
             distributions: self.figures(),
             assumptions: &self.assumptions,
             guarantees: self.applicable_guarantees().map(row).collect(),

@@ -14,6 +14,7 @@
 //! **Invariant:** no text of a record becomes markup or script, and a page loads nothing from the network
 //! (`nothing_of_a_record_becomes_markup_and_nothing_is_fetched`).
 
+mod application;
 mod blocks;
 mod calls;
 mod coverage;
@@ -30,7 +31,6 @@ mod markdown;
 mod page;
 mod probes;
 mod reigns;
-mod requests;
 mod run;
 mod situations;
 mod summary;
@@ -40,6 +40,7 @@ mod timeline;
 mod triage;
 mod verdict;
 
+pub use application::{Difference, RequestTally};
 pub use blocks::{Block, Document};
 pub use calls::SweptCalls;
 pub use coverage::{Component, Coverage, Phase};
@@ -48,14 +49,13 @@ pub use failure::{Failure, failure_line};
 pub use findings::{Finding, Previous, titled};
 pub use gaps::Gaps;
 pub use grid::Grid;
-pub use healing::Healing;
+pub use healing::{Healing, seconds};
 pub use page::{Shrunk, Trial, trial_page, trial_page_with};
 pub use probes::{Longest, ProbeTally};
-pub use requests::RequestTally;
 pub use run::{Run, Seeds, quoted};
 pub use situations::situations;
 pub use summary::{
-    ALL_EXERCISED_FROM, CRASH, Clusters, DIVERGENCE, FaultCount, InjectedFault, Operations, Summary, Tally, exit_code,
+    ALL_EXERCISED_FROM, CRASH, Clusters, DIVERGENCE, FaultCount, Happening, Operations, Summary, Tally, exit_code,
 };
 pub use text::{md, printable, shortened};
 pub use timeline::Timeline;

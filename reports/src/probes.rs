@@ -78,10 +78,10 @@ impl ProbeTally {
 }
 
 impl Summary {
-    /// Returns the tables of the probes and of the distributions with their notes, for a document.
+    /// Returns the tables of the application, the probes and the distributions with their notes, for a document.
     pub(crate) fn probe_blocks(&self) -> impl Iterator<Item = Block> {
         let probes = self.probe_table().map(Block::Table).into_iter().chain(self.open_excluded().map(Block::Text));
-        probes.chain(self.distribution_blocks())
+        self.application_blocks().into_iter().chain(probes).chain(self.distribution_blocks())
     }
 
     /// Returns a header and a row for each probe, or `None` if no probe ran.
@@ -91,11 +91,13 @@ impl Summary {
             let seed = if self.trials > 1 { format!(", seed {}", seed.0) } else { String::new() };
             format!("{}{}{seed}", if is_open { "over " } else { "" }, seconds(ns))
         };
-        let header = ["What users saw", "longest outage", "counted", "bound", "failed", "time excluded"];
+        let title = if self.has_application() { "Seaworthy's probes" } else { "What users saw" };
+        let header = [title, "longest outage", "counted", "bound", "failed", "time excluded"];
         let rows = self.probes.iter().map(|(probe, tally)| {
             vec![
                 probe.name().to_owned(),
-                describe(tally.longest),
+                self.unprobed(*probe)
+                    .map_or_else(|| describe(tally.longest), |it| format!("{} unprobed", seconds(it.ns))),
                 describe(tally.longest_counted),
                 probe.guarantee().guaranteed().bound_ns.map(seconds).unwrap_or_default(),
                 format!("{} of {}", tally.failed_attempts, tally.attempts),
@@ -103,6 +105,13 @@ impl Summary {
             ]
         });
         (!self.probes.is_empty()).then(|| [header.map(String::from).into()].into_iter().chain(rows).collect())
+    }
+
+    /// Returns the longest time for which a probe made no attempt, if that is beyond its bound and its longest outage.
+    /// A watch has nothing to deliver while writes fail.
+    fn unprobed(&self, probe: Probe) -> Option<Longest> {
+        let of = |probe| self.probes.get(&probe)?.longest;
+        of(Probe::Write).filter(|it| probe == Probe::Watch && it.ns > record::PROGRESS_NS && Some(*it) > of(probe))
     }
 
     pub(crate) fn has_failed(&self, probe: Probe) -> bool {
@@ -159,7 +168,7 @@ pub(crate) mod tests {
         }
         let table = summary.probe_table().unwrap();
         assert_eq!(table[1], ["API writes", "36 s, seed 1", "7.0 s, seed 2", "20 s", "50 of 300", "10.0 %"]);
-        assert_eq!(table[2][1..3], ["none", "none"]);
+        assert_eq!(table[2][1..3], ["36 s unprobed", "none"]);
         let start = r#"{"probes":{"write":{"longest":{"ns":36000000000,"is_open":false,"seed":1}"#;
         assert!(summary.json().starts_with(start), "{}", summary.json());
     }

@@ -1,16 +1,20 @@
-//! The verdict of a run: what happened, what users saw, failures, guarantees by subject, and the time to heal. The
-//! page shows the same rows, except that it draws the faults on a timeline.
+//! The verdict of a run: what happened, what users saw, failures, guarantees by subject, and the time to heal. With
+//! an application, its requests and workloads come first, and the cluster's own results take one line unless they
+//! matter. The page shows the same rows, and a timeline.
 //!
 //! **Invariant:** however much failed, the text fits one screen. Only messages, commands and rows with long seeds may
 //! be wider, because they are never cut (`the_worst_run_fits_one_screen`).
 
+use crate::application::DIFFERENCES;
 use crate::blocks::aligned;
+use crate::distribution::MEDIAN_SEEDS;
 use crate::findings;
-use crate::healing::{Healing, LOST_NODES, seconds};
+use crate::healing::{Healing, LOST_NODES};
 use crate::summary::{CRASH, DIVERGENCE, Summary, exit_code};
 use crate::table::{GREEN, PLAIN, RED};
 use crate::text::{one_line, printable, shortened};
 use crate::timeline::at;
+use crate::triage::counted;
 use record::{GUARANTEES, Guarantee, Scope, Subject};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +27,7 @@ const FOOTER_LINES: usize = 2;
 /// Width of the last column of a row.
 const TEXT_COLUMNS: usize = COLUMNS - 28;
 
-/// Maximum number of faults that are listed for a single trial.
+/// Maximum number of faults and steps that are listed for a single trial.
 const MAX_FAULTS: usize = 9;
 
 /// Maximum number of failures that are shown with their commands.
@@ -35,6 +39,10 @@ const MAX_CASE_LINES: usize = 3;
 /// Maximum number of distributions, and the width of their names.
 const MAX_MEASURES: usize = 9;
 const MEASURE_COLUMNS: usize = 42;
+
+/// Maximum number of an application's subjects, and of the differences at rest.
+const MAX_SUBJECTS: usize = 6;
+const SUBJECT_COLUMNS: usize = 26;
 
 /// Maximum number of an application's assumptions.
 const MAX_ASSUMPTIONS: usize = 5;
@@ -116,25 +124,40 @@ impl Summary {
         let faults: u64 = self.faults.values().map(|it| it.injected).sum();
         let took_s = self.simulated_ns / 1_000_000_000;
         let time = if self.real.is_some() { "real" } else { "simulated" };
-        let plural = if faults == 1 { "" } else { "s" };
-        let extent = format!("({faults} fault{plural} in {took_s} s of {time} time)");
+        let steps = if self.steps > 0 { counted(self.steps, "step") + " and " } else { String::new() };
+        let extent = format!("({steps}{} in {took_s} s of {time} time)", counted(faults, "fault"));
         let space = if headline.len() + extent.len() < COLUMNS { ' ' } else { '\n' };
         let head = format!("{colour}{headline}{space}{extent}{PLAIN}");
-        let has_probes = !self.runs_code || self.probes.keys().any(|it| self.has_failed(*it));
+        let is_folded = self.are_own_results_folded();
         let text = |Form { naming, has_faults, has_times }| {
+            let has_distributions = has_times && (!is_folded || self.runs_code || self.trials >= MEDIAN_SEEDS);
+            let own = [
+                if has_faults && !self.has_application() { self.fault_lines() } else { Vec::new() },
+                if is_folded { Vec::new() } else { self.probe_lines() },
+                self.grid_lines(),
+            ];
             let parts = [
                 [vec![head.clone()], self.gap_lines()].concat(),
-                if has_faults { self.fault_lines() } else { Vec::new() },
-                if has_probes { self.probe_lines() } else { Vec::new() },
-                self.grid_lines(),
+                self.application_lines(),
+                self.rest_lines(),
+                if has_faults && self.has_application() { self.fault_lines() } else { Vec::new() },
+            ];
+            let results = [
                 self.failure_lines(repeat),
-                self.subject_lines(naming),
+                if is_folded { Vec::new() } else { self.subject_lines(naming) },
                 self.exemption_lines(),
-                if has_times { self.distribution_lines().unwrap_or_else(|| self.healing_lines()) } else { Vec::new() },
+                if has_distributions {
+                    self.distribution_lines().unwrap_or_else(|| self.healing_lines())
+                } else {
+                    Vec::new()
+                },
+                Vec::from_iter(
+                    is_folded.then(|| line("", "Seaworthy's own probes and guarantees held; the report has them.")),
+                ),
                 if has_times { self.assumption_lines() } else { Vec::new() },
                 self.left_out_lines(),
             ];
-            paragraphs(&parts)
+            paragraphs(&[&parts[..], &own, &results].concat())
         };
         let mut texts = FORMS.into_iter().map(text);
         let shortest = texts.next_back().unwrap_or_default();
@@ -173,26 +196,49 @@ impl Summary {
         self.subjects().iter().map(|(_, it)| it.held.len() + it.failed.len() + it.not_exercised.len()).sum()
     }
 
+    /// Returns whether the trials have an application, and the cluster's probes and guarantees found nothing wrong.
+    pub(crate) fn are_own_results_folded(&self) -> bool {
+        let has_failed = self.guarantees.iter().any(|(id, it)| it.failed > 0 && *id != Guarantee::C126);
+        let is_unproven = self.probes.keys().any(|it| self.differences.contains_key(it.name()));
+        self.has_only_applications() && !has_failed && !is_unproven && self.crashed == 0
+    }
+
+    fn application_lines(&self) -> Vec<String> {
+        let Some(mut table) = self.application_table() else { return Vec::new() };
+        let more = table.drain(table.len().min(1 + MAX_SUBJECTS)..).count();
+        table[1..].iter_mut().for_each(|row| row[0] = format!("  {}", shortened(&printable(&row[0]), SUBJECT_COLUMNS)));
+        let text = aligned(&table);
+        let rows = [BOLD].into_iter().chain(std::iter::repeat("")).zip(text.lines());
+        let notes =
+            more_in_report(more).into_iter().chain(self.application_notes().into_iter().map(|it| format!("  {it}")));
+        rows.map(|(colour, text)| coloured(colour, text)).chain(notes).collect()
+    }
+
+    fn rest_lines(&self) -> Vec<String> {
+        let all = self.difference_lines();
+        let head = (!all.is_empty()).then(|| line(BOLD, DIFFERENCES));
+        let rows = all.iter().take(MAX_SUBJECTS).map(|it| format!("  {}", printable(&one_line(it))));
+        head.into_iter().chain(rows).chain(more_in_report(all.len().saturating_sub(MAX_SUBJECTS))).collect()
+    }
+
     /// Lists the gaps and the notes, unless failures need the space.
     fn gap_lines(&self) -> Vec<String> {
         let has_room = matches!(exit_code(self), 0 | 14);
         let gaps = if has_room { [self.gaps.sentences(), self.notes()].concat() } else { Vec::new() };
-        let more =
-            (gaps.len() > MAX_FAILURES).then(|| format!("  and {} more in the report", gaps.len() - MAX_FAILURES));
+        let more = more_in_report(gaps.len().saturating_sub(MAX_FAILURES));
         gaps.iter().take(MAX_FAILURES).map(|it| format!("  {}", printable(it))).chain(more).collect()
     }
 
     fn fault_lines(&self) -> Vec<String> {
-        if self.injected.is_empty() {
+        if self.happenings.is_empty() {
             return Vec::new();
         }
         let head = line(BOLD, &format!("{:<24} {:>7} {:>8}  on", "What happened", "at", "for"));
-        let rows = self.injected.iter().take(MAX_FAULTS).map(|it| {
-            let lasted = it.for_ns.map_or_else(|| "good".to_owned(), seconds);
-            line("", format!("  {:<22} {:>7} {lasted:>8}  {}", it.kind.name(), seconds(it.at_ns), it.hosts).trim_end())
+        let rows = self.happenings.iter().take(MAX_FAULTS).map(|it| {
+            let [at, lasted] = it.times();
+            line("", format!("  {:<22} {at:>7} {lasted:>8}  {}", it.what, printable(&it.on)).trim_end())
         });
-        let more = self.injected.len().saturating_sub(MAX_FAULTS);
-        [head].into_iter().chain(rows).chain((more > 0).then(|| format!("  and {more} more in the report"))).collect()
+        [head].into_iter().chain(rows).chain(more_in_report(self.happenings.len().saturating_sub(MAX_FAULTS))).collect()
     }
 
     fn probe_lines(&self) -> Vec<String> {
@@ -260,7 +306,9 @@ impl Summary {
         // These come first because no row of guarantees shows them.
         let lost = [DIVERGENCE, CRASH].into_iter().filter_map(|what| {
             let seed = *self.failing.get(what)?.intersection(&self.lost_seeds).next()?;
-            Some((seed, format!("{what} of seed {seed}: {}", findings::sentence(what))))
+            let death = self.death.as_ref().filter(|(died, _)| what == CRASH && *died == seed);
+            let why = death.map_or_else(|| findings::sentence(what).to_owned(), |(_, why)| one_line(why));
+            Some((seed, format!("{what} of seed {seed}: {why}")))
         });
         let mut kinds = BTreeSet::new();
         let recorded = self.failures.iter().filter(|it| kinds.insert(&it.what)).map(|it| {
@@ -361,6 +409,10 @@ impl Summary {
         let count: u64 = self.healing.values().map(|it| it.unfinished).sum();
         (count > 0).then(|| format!("Outages that outlasted their trial and are not in these times: {count}"))
     }
+}
+
+fn more_in_report(count: usize) -> Option<String> {
+    (count > 0).then(|| format!("  and {count} more in the report"))
 }
 
 /// Joins groups of lines, with an empty line between them.

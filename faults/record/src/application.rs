@@ -53,6 +53,18 @@ pub struct TimedChange {
     pub verb: String,
     /// The file, object or target, as the user wrote it.
     pub object: String,
+    /// The time for which a drained node stays cordoned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub for_ns: Option<Ns>,
+}
+
+/// A step as it was carried out. A drain has one for each node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TakenStep {
+    pub verb: String,
+    pub object: String,
+    pub from_ns: Ns,
+    pub until_ns: Ns,
 }
 
 /// What happened to an application. Times count from when it was first ready.
@@ -75,6 +87,11 @@ pub struct ApplicationHistory {
     /// The requests to each Service and Ingress.
     #[serde(default)]
     pub requests: Vec<Requests>,
+    #[serde(default)]
+    pub steps: Vec<TakenStep>,
+    /// What happened to its pods and nodes, in order of time.
+    #[serde(default)]
+    pub events: Vec<(Ns, String)>,
     /// The operations of a test's workloads, in order of invocation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub operations: Vec<ClientOperation>,
@@ -119,6 +136,20 @@ pub struct Requests {
     pub outage_ns: Ns,
     /// The 99th percentile of the successful requests.
     pub latency_ns: Ns,
+    /// In order of time.
+    #[serde(default)]
+    pub failures: Vec<FailedRequests>,
+}
+
+/// A period in which requests failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedRequests {
+    pub from_ns: Ns,
+    pub until_ns: Ns,
+    /// True if all requests of a client failed.
+    pub is_outage: bool,
+    /// The clients, and the first error.
+    pub text: String,
 }
 
 /// An expectation that did not hold.

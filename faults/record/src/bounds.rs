@@ -36,9 +36,6 @@ pub const FORCED_AFTER_NS: Ns = 180 * SECOND_NS;
 /// Time in which a running agent restores flushed rules. A simulated kernel cannot tell it of the flush.
 pub const REPAIR_NS: Ns = 7 * SECOND_NS;
 
-/// The kubelet's longest wait between two attempts to pull an image.
-pub const PULL_BACKOFF_NS: Ns = 300 * SECOND_NS;
-
 /// Minimum clock skew that `status` must report.
 pub const WRONG_CLOCK_S: u64 = 3600;
 
@@ -63,7 +60,6 @@ impl GuaranteeRow {
             ("{NOTICE_NS}", duration(NOTICE_NS)),
             ("{FORCED_AFTER_NS}", duration(FORCED_AFTER_NS)),
             ("{REPAIR_NS}", duration(REPAIR_NS)),
-            ("{PULL_BACKOFF_NS}", duration(PULL_BACKOFF_NS)),
             ("{WRONG_CLOCK_S}", duration(WRONG_CLOCK_S * SECOND_NS)),
             ("{MAX_NODES}", MAX_NODES.to_string()),
             ("{MILD_LOSS_PERMILLE}", format!("{} %", f64::from(MILD_LOSS_PERMILLE) / 10.0)),

@@ -258,6 +258,7 @@ mod tests {
                 steps: None,
                 application: None,
                 accepted: Vec::new(),
+                ends_at_rest: false,
                 shrunk: None,
             },
             faults: vec![

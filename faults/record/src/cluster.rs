@@ -103,6 +103,9 @@ pub struct ClusterHistory {
     pub ready_replicas: Vec<(Ns, u32)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application: Option<crate::ApplicationHistory>,
+    /// The ways in which the cluster differed from its topology when the trial ended at rest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub differences: Vec<crate::Unproven>,
     /// For each epoch of a Lease, as `namespace/name=N`, the last revision that one of its writes created.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub last_writes: BTreeMap<String, i64>,
@@ -450,9 +453,6 @@ pub struct EndState {
     pub requests: BTreeMap<String, u64>,
     /// Proxy table of each node, by node number: the addresses of Services, as `ip:port`, with their backends in order.
     pub proxies: BTreeMap<u32, BTreeMap<String, Vec<String>>>,
-    /// Largest length of each queue, and the longest time that a key in it had been due, in nanoseconds. The keys name
-    /// the process and the queue. Sampled every few seconds during the whole trial.
-    pub queues: BTreeMap<String, (u64, Ns)>,
     /// Addresses of the pods that were used to probe the nodes' filters.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub probed: BTreeSet<IpAddr>,

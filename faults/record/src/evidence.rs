@@ -35,6 +35,12 @@ impl Inspected {
     }
 }
 
+/// The [`Unproven::subject`] of the nodes that are not ready at rest.
+pub const UNREADY_NODES: &str = "unready nodes";
+
+/// The [`Unproven::subject`] of work for which a trial does not wait.
+pub const PENDING_WORK: &str = "pending work";
+
 /// Something of which nothing shows that it works at the end, although it has broken no guarantee.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unproven {

@@ -73,8 +73,8 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// Bindings never exceed a node's capacity, and never name a node that was removed long ago.
     C17 "node capacity" Scheduling Safety "Bindings never exceed a node's allocatable resources."
         => Cluster(scheduling::c17_node_capacity::check) assumes [NoRestore];
-    /// A pod that fits a node, including its affinity rules, is bound within {bound}.
-    C18 "pod scheduling" Scheduling Liveness(CONVERGE_NS) "A pod that fits a ready node is bound in time."
+    /// A pod that fits a node, including its affinity rules, is bound.
+    C18 "pod scheduling" Scheduling Liveness(CONVERGE_NS) "A pod that fits a ready node is bound."
         => Cluster(scheduling::c18_pods_are_scheduled::check) assumes [Quiet OpenAdmission];
     /// Replicas become ready, and there are never too many.
     C19 "replica counts" Workloads Liveness(CONVERGE_NS) "Replicas become ready, and there are never too many."
@@ -119,7 +119,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C29 "owned objects" Controllers Safety "Objects with a live owner are not garbage collected."
         => Cluster(controllers::c29_living_owners::check) assumes [NoRestore RecordedRequests];
     /// Objects whose owners are gone are collected.
-    C30 "garbage collection" Controllers Liveness(CONVERGE_NS) "Dependents of a missing owner are deleted in time."
+    C30 "garbage collection" Controllers Liveness(CONVERGE_NS) "Dependents of a missing owner are deleted."
         => Cluster(controllers::c30_orphans_are_collected::check) assumes [Quiet OpenAdmission];
     /// Finalizers block the removal of an object. A namespace is empty when it is removed.
     C31 "finalizers" Api Safety "Finalizers block removal; a removed namespace is empty."
@@ -138,11 +138,11 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
         marks ["a toleration ran out" "a taint is not tolerated" "an eviction was called off"];
     /// A restart of an agent or its container runtime changes no container.
     C35 "agent restarts" Nodes Safety "A restart of an agent or its runtime changes no container."
-        => Cluster(nodes::c35_restarts_change_nothing::check) assumes [Power NoRestore NumberedNodes]
+        => Cluster(nodes::c35_restarts_change_nothing::check) assumes [Power NoRestore LastingContainers NumberedNodes]
         marks ["container adopted by a new process of its node" "hollow runtime away when it is called"];
-    /// Deleted pods, and pods that are bound to a missing node, are removed within {bound} after their grace period
-    /// and, for a missing node, the pod collector's delay.
-    C36 "pod deletion" Nodes Liveness(CONVERGE_NS) "A deleted pod is gone in time."
+    /// Deleted pods, and pods that are bound to a missing node, are removed after their grace period and, for a
+    /// missing node, the pod collector's delay.
+    C36 "pod deletion" Nodes Liveness(CONVERGE_NS) "A deleted pod is removed."
         => Cluster(nodes::c36_deleted_pods_go::check) assumes [Quiet OpenAdmission NumberedNodes];
     /// An ordered StatefulSet creates a pod only after those of all lower ordinals were ready.
     C37 "ordered starts" Workloads Safety "An ordered StatefulSet waits for its lower ordinals."
@@ -159,9 +159,6 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// There is no retry storm, and no object is rewritten endlessly.
     C40 "retry storms" Controllers Liveness(CONVERGE_NS) "Request rates settle after the faults: no retry storm."
         => Cluster(controllers::c40_requests_settle::check) assumes [Quiet NoLoad OpenAdmission];
-    /// No queue grows without bound, and no key waits for longer than {bound}.
-    C41 "work queues" Controllers Liveness(QUEUE_NS) "Queues stay short, and no key waits forever."
-        => Cluster(controllers::c41_queues_stay_short::check) assumes [Neighbours OpenAdmission];
     /// Controllers create no more than was requested or lost.
     C42 "bounded creations" Controllers Safety "Controllers create only pods that were requested or lost."
         => Cluster(controllers::c42_bounded_creations::check) assumes [NoRestore RecordedRequests];
@@ -185,13 +182,12 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C47 "quotas" Api Safety "No pod is created beyond a quota." => Cluster(apiserver::c47_quotas::check)
         assumes [NoRestore] marks ["write refused by a quota"];
     /// The containers that actually run converge to the state in the API: none for a pod that is gone, terminated or
-    /// deleted, and all for a pod that is bound. No pod stays terminating. After a long outage of the registry, a pull
-    /// may wait for its backoff, which is at most {PULL_BACKOFF_NS}.
+    /// deleted, and all for a pod that is bound. No pod stays terminating.
     C48 "running containers" Nodes Liveness(CONVERGE_NS) "The running containers converge to the API's pods."
         => Cluster(nodes::c48_what_runs::check) assumes [Health VolumeDisk QuickPods OpenAdmission NumberedNodes];
-    /// Terminating objects of every kind are removed within {bound} after any grace period, once no user's finalizer
-    /// holds them or their contents.
-    C49 "deletions" Controllers Liveness(CONVERGE_NS) "Terminating objects are removed in time."
+    /// Terminating objects of every kind are removed after any grace period, once no user's finalizer holds them or
+    /// their contents.
+    C49 "deletions" Controllers Liveness(CONVERGE_NS) "Terminating objects are removed."
         => Cluster(controllers::c49_deletions_end::check) assumes [Quiet OpenAdmission];
     /// Our conformance tests pass under faults.
     C50 "conformance" Conformance Safety "Conformance tests pass under faults."
@@ -259,10 +255,6 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// may back off before it replaces a failed pod.
     C66 "missed work" Controllers Safety "No controller or scheduler misses work."
         => Cluster(controllers::c66_overlooked_work::check) assumes [NoRestore RecordedRequests];
-    /// The status of a ReplicaSet, Deployment, StatefulSet, DaemonSet, Job, disruption budget or quota eventually
-    /// counts the pods that exist. Scripts check this as part of Kubernetes parity (C82) and disturbances (C83).
-    C67 "workload status" Workloads Liveness(CONVERGE_NS) "The status of a workload converges to its pods."
-        => Scripts;
     /// The status of a pod eventually shows which containers run, how they exited, and how often they restarted.
     /// Probes, postStart hooks, readiness gates and deadlines take effect.
     C68 "pod status" Nodes Liveness(CONVERGE_NS) "The status of a pod converges to its containers."
@@ -327,7 +319,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     C81 "valid writes" Api Safety "No write of a component is refused as invalid."
         => Cluster(apiserver::c81_valid_writes::check);
     /// After each step of a recorded script, responses and objects are those of Kubernetes, apart from the listed
-    /// exceptions.
+    /// exceptions. That includes the statuses of workloads, budgets and quotas.
     C82 "Kubernetes parity" Scripts Safety "Scripts agree with recordings of Kubernetes." => Scripts;
     /// A script has the same result as an undisturbed run if one request, watch event or runtime call is disturbed.
     C83 "disturbances" Scripts Safety "A single disturbance changes no result." => Scripts;

@@ -89,9 +89,6 @@ pub const CLOUD_NS: Ns = 3 * CONVERGE_NS;
 /// Time without progress after which an application counts as stuck: enough for [`FAILOVER_NS`] and for any backoff.
 pub const STUCK_NS: Ns = 450_000_000_000;
 
-/// Maximum time that a key may wait in a queue: the maximum backoff of 300 s plus [`CONVERGE_NS`].
-pub const QUEUE_NS: Ns = 300_000_000_000 + CONVERGE_NS;
-
 impl Guarantee {
     /// Returns the guarantee's row in [`GUARANTEES`].
     pub fn guaranteed(self) -> &'static GuaranteeRow {
@@ -102,6 +99,13 @@ impl Guarantee {
     pub fn assumed(self, assumption: Assumption) -> [Assumption; 1] {
         assert!(self.assumes().contains(&assumption), "the row of {self} must list {assumption:?}");
         [assumption]
+    }
+
+    /// Returns true if its bound leaves room for one fault only. It then fails only trials with fixed faults, and is
+    /// merely measured in the others.
+    pub fn is_tight(self) -> bool {
+        use Guarantee::{C38, C107, C108, C109, C110, C116, C117, C118};
+        [C38, C107, C108, C109, C110, C116, C117, C118].contains(&self)
     }
 
     /// Returns all assumptions of the row.

@@ -55,8 +55,8 @@ pub use faults::{Assumption, Injection, Kind, Ns};
 pub use file::{ReadError, read, read_any_build, write, write_whole};
 pub use guarantees::{
     ALARM_NS, CALL_NS, CLOUD_NS, CONVERGE_NS, DISK_EVICTION_NS, ELECTION_NS, FAILOVER_NS, FAIR_NS, FAST_EVICTION_NS,
-    GUARANTEES, Guarantee, GuaranteeRow, INGRESS_NS, LEAVE_NS, LOADED_WRITE_NS, PROGRESS_NS, QUEUE_NS, RECOVERY_NS,
-    REFRESH_NS, RESTART_NS, STUCK_NS, Scope, Side, Subject, TAKEOVER_NS, TRAFFIC_NS,
+    GUARANTEES, Guarantee, GuaranteeRow, INGRESS_NS, LEAVE_NS, LOADED_WRITE_NS, PROGRESS_NS, RECOVERY_NS, REFRESH_NS,
+    RESTART_NS, STUCK_NS, Scope, Side, Subject, TAKEOVER_NS, TRAFFIC_NS,
 };
 pub use history::*;
 pub use load::*;
@@ -231,6 +231,14 @@ impl Record {
         guarantee.assumes().iter().copied().find(is_broken)
     }
 
+    /// Returns whether a guarantee can fail this trial. A [tight](Guarantee::is_tight) one can if the faults are fixed,
+    /// or if the trial was shrunk for it.
+    pub fn gates(&self, guarantee: Guarantee) -> bool {
+        !guarantee.is_tight()
+            || self.config.kind().has_fixed_faults()
+            || self.repetition.as_ref().is_some_and(|it| it.fails == guarantee.to_string())
+    }
+
     /// Returns the time from which no fault is active, except those that last until the end of the trial.
     pub fn last_healed_ns(&self) -> Ns {
         let heals = self.injections.iter().filter(|injection| !injection.is_frozen(self.ended_ns));
@@ -311,6 +319,9 @@ pub struct Config {
     /// The [subjects](Unproven::subject) that need not work at the end.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<String>,
+    /// True if `calm_ns` is only a minimum. Simulated users never leave a cluster at rest, so their trials lack it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ends_at_rest: bool,
     /// Set if the scenario is a shrunk trial. Each seed then runs a [variation](Case::varied) of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shrunk: Option<Box<Case>>,
@@ -326,6 +337,11 @@ impl Config {
             }
             _ => what.delay_ns(),
         }
+    }
+
+    /// Returns true if a simulated trial goes on until its cluster is at rest.
+    pub fn has_open_end(&self) -> bool {
+        self.ends_at_rest || self.application.is_some()
     }
 
     /// Returns true if the cluster has simulated users, apart from the probes.

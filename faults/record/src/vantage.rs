@@ -37,7 +37,7 @@ const EXEMPTIONS: &[(&[Guarantee], Exemption)] = {
     &[
         (&[C1, C7, C12], Unseen("the store is behind the API, whose reads and writes are checked instead")),
         (&[C3, C4, C5, C6, C9, C10, C80], Unseen("needs access to the store")),
-        (&[C8, C29, C40, C41, C66, C81], Unseen("needs the caches, queues or requests of components")),
+        (&[C8, C29, C40, C66, C81], Unseen("needs the caches or requests of components")),
         (&[C11, C11B, C107], Unseen("needs each leader's own view, and Kubernetes does not fence them")),
         (
             &[C26, C56, C62, C63, C64, C65, C108, C121, C125, C130],

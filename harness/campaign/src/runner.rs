@@ -85,6 +85,13 @@ pub struct Totals {
     pub cpu: Duration,
 }
 
+impl Campaign {
+    /// Returns the code with which a run exits. What a shard has not tested, another may have.
+    pub fn exit(&self, exit: Exit) -> Exit {
+        if exit == Exit::NOT_EXERCISED && self.shard.is_some() { Exit::HELD } else { exit }
+    }
+}
+
 impl Runner {
     /// Starts a campaign of the suite with this [`Results::SUITE`], and handles Ctrl-C from now on. Replaces an earlier
     /// report with one that says that the run has not finished, which also proves that the directory is writable.
@@ -271,10 +278,7 @@ impl Runner {
     pub(crate) fn conclude<R: Results>(&self, results: &R) -> anyhow::Result<Exit> {
         let mut report = results.report(self)?;
         report.exit = report.exit.or_interrupted(self.campaign.interrupted);
-        // Another shard may have tested the guarantee.
-        if report.exit == Exit::NOT_EXERCISED && self.campaign.shard.is_some() {
-            report.exit = Exit::HELD;
-        }
+        report.exit = self.campaign.exit(report.exit);
         let not_retried: Vec<_> = self.not_retried.iter().filter(|it| !report.failing.contains(it)).cloned().collect();
         report.failing.extend(not_retried);
         // If one of the two fails, the other still delivers the verdict.

@@ -222,6 +222,9 @@ fn read_start(mut stderr: ChildStderr) -> Receiver<Vec<u8>> {
 
 fn describe_death(status: ExitStatus, stderr: Option<Receiver<Vec<u8>>>) -> String {
     let how = match status.signal() {
+        Some(signal) if signal == Signal::KILL.as_raw() => {
+            "was killed by signal 9, probably for lack of memory; lower --jobs, or the size of the case".to_owned()
+        }
         Some(signal) => format!("was killed by signal {signal}"),
         None => format!("exited with code {}", status.code().unwrap_or_default()),
     };
@@ -277,7 +280,7 @@ mod tests {
         let outcome = |script| run(script, 600_000, false).0;
         assert_eq!(outcome(r#"echo noise; echo "{\"Ok\": $job}" >&0"#), Ok(600_000));
         assert_eq!(outcome("echo overflow >&2; exit 7"), Err("the worker exited with code 7: overflow".into()));
-        assert_eq!(outcome("kill -9 $$"), Err("the worker was killed by signal 9".into()));
+        assert!(outcome("kill -9 $$").unwrap_err().contains("signal 9, probably for lack of memory"));
         assert_eq!(outcome("exec 3<&0; sleep 600 & exit 3"), Err("the worker exited with code 3".into()));
         assert!(outcome("echo ? >&0").unwrap_err().starts_with("cannot parse the worker's response"));
     }

@@ -49,7 +49,8 @@ pub(crate) fn require_marks(record: &Record, verdict: &mut Verdict) {
 pub(crate) fn unproven(record: &Record) -> Vec<Unproven> {
     let probes = record.cluster.availability.iter().filter_map(|it| of_probe(record, it));
     let roles = Inspected::ALL.into_iter().filter_map(|role| of_role(record, role));
-    record.cluster.application.iter().flat_map(|it| it.unproven.clone()).chain(probes).chain(roles).collect()
+    let of_application = record.cluster.application.iter().flat_map(|it| &it.unproven);
+    of_application.chain(&record.cluster.differences).cloned().chain(probes).chain(roles).collect()
 }
 
 fn of_probe(record: &Record, Availability { probe, outages, excluded }: &Availability) -> Option<Unproven> {

@@ -78,6 +78,7 @@ pub fn empty() -> Record {
         steps: None,
         application: None,
         accepted: Vec::new(),
+        ends_at_rest: false,
         shrunk: None,
     };
     Record { build: "test".into(), ..Record::new(config, 0) }

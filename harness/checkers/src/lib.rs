@@ -82,6 +82,9 @@ fn assessment(record: &Record) -> Assessment {
     assessment.verdicts.extend(of_record);
     assessment.verdicts.sort_by_key(|verdict| verdict.guarantee);
     assessment.verdicts.iter_mut().for_each(|verdict| evidence::require_marks(record, verdict));
+    for verdict in assessment.verdicts.iter_mut().filter(|it| !record.gates(it.guarantee)) {
+        (verdict.tested, verdict.violations) = (0, Vec::new());
+    }
     assessment
 }
 

@@ -1,7 +1,8 @@
 //! A run or a single trial as a self-contained HTML page that loads nothing from the network.
 //!
 //! The page answers a reader's questions in their usual order: did everything hold, how fast did the cluster heal, what
-//! happened in a trial, which failures are new, and how much was tested.
+//! happened in a trial, which failures are new, and how much was tested. With an application, the first question is
+//! what its users saw, and the results of the cluster itself come last.
 
 #[cfg(test)]
 mod browser;
@@ -20,10 +21,9 @@ use crate::findings::{self, Change, Finding, Status};
 use crate::html::{Page, Tone, pill};
 use crate::summary::{Operations, Summary, exit_code};
 use crate::table::percent;
-use crate::text::shortened;
 use crate::timeline::Timeline;
 use maud::{Markup, html};
-use verdict::{probes, verdict};
+use verdict::{application, distributions, happenings, own_results, probes, verdict};
 
 impl Report<'_> {
     /// Returns the content of `index.html`, with the timelines of these failed trials. If there is none, it shows
@@ -38,17 +38,26 @@ impl Report<'_> {
             14 => Tone::Warn,
             _ => Tone::Bad,
         };
-        let body = html! {
-            (probes(summary))
-            @if let Some(grid) = summary.matrix() { (grid.html(run)) }
-            (verdict(summary))
-            @if !summary.failures.is_empty() || !summary.lost_seeds.is_empty() { (self.failed_trials(trials)) }
-            @if let Some(sample) = sample.filter(|_| trials.is_empty()) { (trial::sample(run, sample)) }
-            (self.findings_section())
+        let is_application = summary.has_only_applications();
+        let details = html! {
             (tiles(summary))
             (tables::guarantees(summary))
             (tables::coverage(summary))
             @if !summary.marks.is_empty() { (tables::marks(summary)) }
+        };
+        let body = html! {
+            (application(summary))
+            @if !is_application {
+                (probes(summary))
+                @if let Some(grid) = summary.matrix() { (grid.html(run)) }
+                (verdict(summary))
+            }
+            @if !summary.failures.is_empty() || !summary.lost_seeds.is_empty() { (self.failed_trials(trials)) }
+            @if let Some(sample) = sample.filter(|_| trials.is_empty()) { (trial::sample(run, sample)) }
+            (happenings(summary))
+            @if is_application { (distributions(summary)) }
+            (self.findings_section())
+            (own_results(summary, &details))
         };
         Page { title: &format!("Sea trials: {headline}"), headline, tone, summary: self.header(), body }.to_html()
     }
@@ -64,7 +73,7 @@ impl Report<'_> {
             @for gap in self.summary.gaps.sentences() { p.unexercised { (gap) } }
             @for note in self.summary.notes() { p.note { (note) } }
             @for (seed, text) in self.summary.examples() {
-                p.failure { (shortened(&text, trial::MAX_HEADLINE)) " " code { (run.replay(seed)) } }
+                p.failure { (text) " " code { (run.replay(seed)) } }
             }
         }
     }

@@ -86,6 +86,10 @@
       look(flag.dataset.at / 100);
     };
     const first = () => flags.findIndex((flag) => flag.id);
+    // A timeline opens at its failure. One in closed details has no width yet.
+    const begin = () => flags.length && look(flags[Math.max(0, first())].dataset.at / 100);
+    timeline.closest("details")?.addEventListener("toggle", begin);
+    begin();
     const jump = timeline.querySelector(".jump");
     if (jump) {
       jump.addEventListener("click", (event) => {

@@ -1,20 +1,16 @@
 //! A single trial on a page: its failure, the command to repeat it, its timeline, and the last events before the
 //! failure.
 
-use super::{probes, verdict};
+use super::{application, distributions, happenings, own_results, probes, verdict};
 use crate::failure::Failure;
 use crate::findings::titled;
 use crate::html::{Page, Tone, pill};
 use crate::run::Run;
 use crate::summary::Summary;
-use crate::text::shortened;
 use crate::timeline::{Timeline, at};
 use faults::Fault;
 use maud::{Markup, html};
 use record::{Record, Verdict};
-
-/// Maximum number of characters of a failure's description in the list of trials.
-pub(super) const MAX_HEADLINE: usize = 180;
 
 /// A trial that is shown with its timeline.
 #[derive(Clone, Debug)]
@@ -46,6 +42,7 @@ pub fn trial_page_with(record: &Record, summary: &Summary, repeat: &str) -> Stri
         Some(Failure { what, at_ns, .. }) => {
             format!("{} failed at {} of seed {}", titled(what), at(*at_ns), record.given_seed())
         }
+        None if summary.unproven > 0 => format!("Seed {} is unproven; {}", record.given_seed(), summary.judged()),
         None => format!("Seed {} held; {}", record.given_seed(), summary.judged()),
     };
     let tone = match failure {
@@ -62,15 +59,18 @@ pub fn trial_page_with(record: &Record, summary: &Summary, repeat: &str) -> Stri
         @for gap in summary.gaps.sentences() { p.unexercised { (gap) } }
         @for note in summary.notes() { p.note { (note) } }
     };
+    let is_application = summary.has_only_applications();
     let body = html! {
-        (probes(summary))
+        (application(summary))
+        @if !is_application { (probes(summary)) }
         section {
             @if let Some(failure) = &failure { p.seen { (failure.text) } }
             pre { (repeat) }
             (picture(&Timeline::of(record)))
         }
-        (verdict(summary))
-        (verdicts(&record.verdicts))
+        (happenings(summary))
+        @if is_application { (distributions(summary)) } @else { (verdict(summary)) }
+        (own_results(summary, &verdicts(&record.verdicts)))
     };
     Page { title: &title, headline: &title, tone, summary: header, body }.to_html()
 }
@@ -84,7 +84,7 @@ pub(super) fn sample(run: &Run, timeline: &Timeline) -> Markup {
                 "Servers are s1, s2, …, clients c1, … and nodes n1, …, in zones z1, … if there are several. "
                 "Repeat it with " code { (run.replay(timeline.seed)) }
             }
-            (timeline.html())
+            (picture(timeline))
         }
     }
 }
@@ -96,9 +96,8 @@ pub(super) fn failed(run: &Run, failure: &Failure, drawn: Option<&Trial>, is_ope
         details.trial id={ "seed-" (seed) } open[is_open] {
             summary {
                 (pill(Tone::Bad, &titled(what))) " " b { "seed " (seed) }
-                " at " (at(*at_ns)) ": " (shortened(text, MAX_HEADLINE))
+                " at " (at(*at_ns)) ": " (text)
             }
-            @if text.chars().count() > MAX_HEADLINE { p.seen { (text) } }
             pre { (run.replay(*seed)) "\n" (run.shrink(*seed)) }
             @if let Some(trial) = drawn {
                 @if let Some(left) = &trial.shrunk { (shrunk(left, &run.replay_shrunk(*seed))) }
@@ -118,7 +117,7 @@ fn picture(timeline: &Timeline) -> Markup {
         (timeline.html())
         @if !timeline.eve.is_empty() {
             details.eve open {
-                summary { "Events before the failure" }
+                summary { "Events before the " (if timeline.first.is_some() { "failure" } else { "end" }) }
                 ol {
                     @for (at_ns, text) in &timeline.eve { li { time { (at(*at_ns)) } " " (text) } }
                     @if let Some(first) = &timeline.first {

@@ -1,10 +1,74 @@
 //! The verdict at the top of a page.
 
 use super::tables::shares;
+use crate::application::DIFFERENCES;
+use crate::distribution::MEDIAN_SEEDS;
 use crate::summary::{Summary, Tally};
 use crate::verdict::Results;
 use maud::{Markup, html};
 use record::Guarantee;
+
+/// Returns the requests and workloads of an application, and what was still wrong at rest.
+pub(super) fn application(summary: &Summary) -> Markup {
+    let (table, differences) = (summary.application_table(), summary.difference_lines());
+    html! {
+        @if table.is_some() || !differences.is_empty() {
+            section #application {
+                @if let Some(table) = &table {
+                    (figures(table))
+                    p.note {
+                        "An outage is the total time in which all requests of one client failed, or nothing was ready. "
+                        (summary.application_notes().join(" "))
+                    }
+                }
+                @if !differences.is_empty() {
+                    h2 { (DIFFERENCES) }
+                    ul { @for difference in differences { li { (difference) } } }
+                }
+            }
+        }
+    }
+}
+
+/// Returns the faults and steps of a single trial.
+pub(super) fn happenings(summary: &Summary) -> Markup {
+    html! {
+        @if !summary.happenings.is_empty() {
+            section #happenings { div.wide.plain { table {
+                thead { tr { th { h2 { "What happened" } } th.n { "at" } th.n { "for" } th { "on" } } }
+                @for it in &summary.happenings {
+                    tr { th { (it.what) } @for time in it.times() { td.n { (time) } } td { (it.on) } }
+                }
+            } } }
+        }
+    }
+}
+
+/// Returns the results of the cluster itself, which beside an application are folded unless they matter.
+pub(super) fn own_results(summary: &Summary, results: &Markup) -> Markup {
+    html! {
+        @if summary.has_only_applications() {
+            details.own open[!summary.are_own_results_folded()] {
+                summary { "Seaworthy's own probes and guarantees" }
+                (probes(summary))
+                (verdict(summary))
+                (results)
+            }
+        } @else {
+            (results)
+        }
+    }
+}
+
+/// Returns a table whose first cell is its heading.
+fn figures(table: &[Vec<String>]) -> Markup {
+    html! {
+        div.wide { table {
+            thead { tr { th { h2 { (table[0][0]) } } @for name in &table[0][1..] { th.n { (name) } } } }
+            @for row in &table[1..] { tr { th { (row[0]) } @for text in &row[1..] { td.n { (text) } } } }
+        } }
+    }
+}
 
 /// Returns the longest outage of each probe, if any ran.
 pub(super) fn probes(summary: &Summary) -> Markup {
@@ -33,21 +97,25 @@ pub(super) fn verdict(summary: &Summary) -> Markup {
                 section { (subjects(summary)) }
                 @if !summary.healing.is_empty() { section { (healing(summary)) } }
             }
-            (distributions(summary))
+            @if !summary.has_only_applications() { (distributions(summary)) }
             @for line in summary.left_out_lines().into_iter().chain(summary.exemption_lines()) { p.note { (line) } }
         }
     }
 }
 
-fn distributions(summary: &Summary) -> Markup {
-    let Some(table) = summary.distribution_table() else { return html! {} };
+/// Returns the distributions, unless the application's table says as much, and the assumptions.
+pub(super) fn distributions(summary: &Summary) -> Markup {
+    let table = summary.distribution_table().filter(|_| summary.trials >= MEDIAN_SEEDS || summary.runs_code);
     html! {
-        section #distributions {
-            div.wide { table {
-                thead { tr { th { h2 { (table[0][0]) } } @for name in &table[0][1..] { th.n { (name) } } } }
-                @for row in &table[1..] { tr { th { (row[0]) } @for text in &row[1..] { td.n { (text) } } } }
-            } }
-            @for note in summary.missing_percentiles().iter().chain(&summary.assumptions) { p.note { (note) } }
+        @if table.is_some() || !summary.assumptions.is_empty() {
+            section #distributions {
+                @if let Some(table) = &table {
+                    (figures(table))
+                    @if let Some(note) = summary.missing_percentiles() { p.note { (note) } }
+                }
+                @if !summary.assumptions.is_empty() { h2 { "Assumed or left out" } }
+                @for note in &summary.assumptions { p.note { (note) } }
+            }
         }
     }
 }

@@ -27,19 +27,14 @@ impl Summary {
         self.leave_out_if_unexercised(&[C121, C122, C123, C124, C125], "these need the steps of the scenario bad-week");
     }
 
-    /// Excludes the unexercised failover guarantees that more trials would not test either: those whose time limit the
-    /// trials do not reach, and those that need a change of leader or a cluster without other faults.
+    /// Excludes the unexercised failover guarantees that more trials would not test either: those with tight bounds,
+    /// and those that need a change of leader or a cluster without other faults.
     pub fn leave_out_untestable_failover(&mut self) {
-        use Guarantee::{C107, C108, C109, C110, C111, C116, C117, C118, C119, C128};
-        let need_single_faults = [C107, C108, C109, C110, C111, C116, C117, C118, C119, C128];
-        self.leave_out_if_unexercised(&need_single_faults, "these need one fault at a time, or the fast preset");
+        use Guarantee::{C111, C119, C128};
+        let tight = Vec::from_iter(GUARANTEES.iter().map(|row| row.id).filter(|id| id.is_tight()));
+        self.leave_out_if_unexercised(&tight, "these are judged in lasting-faults, and only measured here");
+        self.leave_out_if_unexercised(&[C111, C119, C128], "these need one fault at a time, or the fast preset");
         self.leave_out_if_unexercised(&[Guarantee::C129], "no seed draws a bad neighbour");
-        if self.simulated_ns < self.trials * record::FAILOVER_NS {
-            self.leave_out_if_unexercised(&[Guarantee::C38], "these trials are shorter than the failover of a node");
-        }
-        if self.simulated_ns <= self.trials * record::QUEUE_NS {
-            self.leave_out_if_unexercised(&[Guarantee::C41], "these trials are shorter than a key may wait");
-        }
         if self.leader_changed == 0 {
             self.leave_out_if_unexercised(&[Guarantee::C5, Guarantee::C11], "no leader changed");
         }

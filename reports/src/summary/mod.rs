@@ -4,13 +4,14 @@
 //! result of a run does not depend on which worker was faster.
 
 mod demands;
-mod injected;
+mod happenings;
 mod operations;
 
 pub use demands::ALL_EXERCISED_FROM;
-pub use injected::InjectedFault;
+pub use happenings::Happening;
 pub use operations::{Clusters, Operations};
 
+use crate::application::{Difference, RequestTally};
 use crate::calls::{self, SweptCalls};
 use crate::coverage::{self, Coverage};
 use crate::distribution::{self, Distribution};
@@ -19,7 +20,6 @@ use crate::gaps::Gaps;
 use crate::grid::Grid;
 use crate::healing::{self, Healing};
 use crate::probes::{self, ProbeTally};
-use crate::requests::{self, RequestTally};
 use faults::{Needs, Simulators};
 use operations::leader_changed;
 use record::{Guarantee, Kind, Ns, Probe, Record, Side, TrialKind};
@@ -48,9 +48,9 @@ pub struct Summary {
     pub guarantees: BTreeMap<Guarantee, Tally>,
     /// Counts by fault kind. Kinds that were never injected are missing.
     pub faults: BTreeMap<String, FaultCount>,
-    /// The faults in order of time, if there is only one trial.
+    /// The faults and steps in order of time, if there is only one trial.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub injected: Vec<InjectedFault>,
+    pub happenings: Vec<Happening>,
     /// Times to heal, by family of faults. Families that were never injected are missing.
     pub healing: BTreeMap<String, Healing>,
     /// Hits by kind of fault, component and phase.
@@ -70,6 +70,9 @@ pub struct Summary {
     pub failures: Vec<Failure>,
     /// Seeds whose process died or that diverged; the lowest [`MAX_KEPT`].
     pub lost_seeds: BTreeSet<u64>,
+    /// The lowest seed whose process died, and the reason.
+    #[serde(default)]
+    pub death: Option<(u64, String)>,
     /// Seeds by failure, which is a guarantee's id, [`CRASH`] or [`DIVERGENCE`]; the lowest [`MAX_KEPT`] of each.
     pub failing: BTreeMap<String, BTreeSet<u64>>,
     /// Guarantees that were not exercised, with the reasons.
@@ -101,6 +104,15 @@ pub struct Summary {
     /// The requests to each Service and Ingress of an application.
     #[serde(default)]
     pub requests: BTreeMap<String, RequestTally>,
+    /// The fewest ready replicas or endpoints of each of its workloads and Services, and their number at the start.
+    #[serde(default)]
+    pub fewest_ready: BTreeMap<String, (u32, u32)>,
+    /// What did not work at the end of trials that ended at rest, by subject.
+    #[serde(default)]
+    pub differences: BTreeMap<String, Difference>,
+    /// Number of the steps of applications that were taken.
+    #[serde(default)]
+    pub steps: u64,
     /// Outages and times to heal over the seeds, by name.
     #[serde(default)]
     pub distributions: BTreeMap<String, Distribution>,
@@ -174,14 +186,15 @@ impl Summary {
     /// Adds one checked trial that took `cpu_ns` of CPU time.
     pub fn add(&mut self, record: &Record, cpu_ns: u64) {
         self.trials += 1;
-        self.injected = if self.trials == 1 { InjectedFault::all_of(record) } else { Vec::new() };
+        self.happenings = if self.trials == 1 { Happening::all_of(record) } else { Vec::new() };
         let failure = Failure::first_of(record);
         if failure.is_none() {
             let is_unproven = self.add_unproven(record) || crate::grid::is_limit(record) || calls::has_missed(record);
             self.unproven += u64::from(is_unproven);
             self.held += u64::from(!is_unproven);
         }
-        requests::add(&mut self.requests, record);
+        self.add_application(record);
+        self.steps += record.config.application.as_ref().map_or(0, |it| it.changes.len() as u64);
         self.crashed += u64::from(!record.panics.is_empty());
         for verdict in &record.verdicts {
             let tally = self.guarantees.entry(verdict.guarantee).or_default();
@@ -235,13 +248,14 @@ impl Summary {
     /// Adds the results of other trials.
     pub fn merge(&mut self, other: &Self) {
         self.trials += other.trials;
-        self.injected = if self.trials == 1 { [&self.injected[..], &other.injected].concat() } else { Vec::new() };
+        self.happenings =
+            if self.trials == 1 { [&self.happenings[..], &other.happenings].concat() } else { Vec::new() };
         self.held += other.held;
         self.unproven += other.unproven;
         self.tolerated.merge(&other.tolerated);
-        for (name, more) in &other.requests {
-            self.requests.entry(name.clone()).or_default().merge(more);
-        }
+        self.merge_application(other);
+        self.steps += other.steps;
+        self.death = self.death.take().into_iter().chain(other.death.clone()).min();
         self.crashed += other.crashed;
         self.diverged += other.diverged;
         for (guarantee, more) in &other.guarantees {
@@ -309,10 +323,11 @@ impl Summary {
         }
     }
 
-    /// Returns the sentences about an application's requests, and about missing evidence that fails no run.
+    /// Returns the sentences about missing evidence that fails no run, unless the differences at rest have them.
     pub(crate) fn notes(&self) -> Vec<String> {
-        let tolerated = self.calls.sentence().into_iter().chain(self.tolerated.sentences());
-        tolerated.chain(requests::sentences(&self.requests)).collect()
+        let tolerated =
+            self.tolerated.sentences().into_iter().filter(|_| self.differences.values().all(|it| !it.is_accepted));
+        self.calls.sentence().into_iter().chain(tolerated).collect()
     }
 
     /// Marks the trials as trials with real processes, which support only these kinds of faults.

@@ -44,6 +44,7 @@ pub(crate) fn record(seed: u64) -> Record {
         steps: None,
         application: None,
         accepted: Vec::new(),
+        ends_at_rest: false,
         shrunk: None,
     };
     Record {
@@ -179,10 +180,8 @@ fn missing_marks_and_faults_are_named() {
 }
 
 #[test]
-fn only_long_trials_must_test_a_failover() {
-    for (simulated_ns, is_unexercised) in [(record::FAILOVER_NS, false), (2 * record::FAILOVER_NS, true)] {
-        let mut summary = Summary { trials: 2, simulated_ns, clusters: Some(<_>::default()), ..Summary::default() };
-        summary.leave_out_untestable_failover();
-        assert_eq!(summary.unexercised().contains(&Guarantee::C38), is_unexercised);
-    }
+fn only_the_matrix_must_test_tight_bounds() {
+    let mut summary = Summary { trials: 2, clusters: Some(<_>::default()), ..Summary::default() };
+    summary.leave_out_untestable_failover();
+    assert_eq!([Guarantee::C38, Guarantee::C19].map(|it| summary.unexercised().contains(&it)), [false, true]);
 }

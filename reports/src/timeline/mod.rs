@@ -7,6 +7,7 @@
 //! **Invariant:** however much happened, the size of the picture is bounded, and it says which marks were combined
 //! (`a_picture_is_bounded_and_says_what_is_drawn_together`).
 
+mod application;
 mod clients;
 mod members;
 mod nodes;
@@ -94,6 +95,8 @@ pub(crate) struct Mark {
 /// Sorts of marks, which a reader can show and hide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Sort {
+    Step,
+    Request,
     Probe,
     #[serde(rename = "Excused")]
     Excluded,
@@ -109,7 +112,9 @@ pub(crate) enum Sort {
 }
 
 impl Sort {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
+        Self::Step,
+        Self::Request,
         Self::Probe,
         Self::Excluded,
         Self::Replicas,
@@ -126,6 +131,8 @@ impl Sort {
     /// Returns the CSS class.
     pub fn class(self) -> &'static str {
         match self {
+            Self::Step => "step",
+            Self::Request => "request",
             Self::Probe => "probe",
             Self::Excluded => "excluded",
             Self::Replicas => "replicas",
@@ -143,6 +150,8 @@ impl Sort {
     /// Returns the name that reports show.
     pub fn name(self) -> &'static str {
         match self {
+            Self::Step => "steps",
+            Self::Request => "requests",
             Self::Probe => "probe results",
             Self::Excluded => "excluded times",
             Self::Replicas => "ready replicas",
@@ -171,12 +180,15 @@ impl Timeline {
     pub fn of(record: &Record) -> Self {
         let first = Failure::first_of(record);
         let mut lanes = workloads::lanes(record);
-        lanes.extend(probes::lanes(record));
+        lanes.extend(application::lanes(record));
+        let has_application = record.cluster.application.is_some();
+        lanes.extend(probes::lanes(record).into_iter().filter(|_| !has_application));
         lanes.extend(outages::lane(record));
         lanes.extend(hostless_faults(record));
         lanes.extend(members::lanes(record));
-        lanes.extend(clients::lanes(record));
+        lanes.extend(clients::lanes(record).into_iter().filter(|_| !has_application || record.config.has_users()));
         lanes.extend(nodes::lanes(record));
+        lanes.extend(probes::lanes(record).into_iter().filter(|_| has_application));
         let centre = match &first {
             Some(failure) => (failure.at_ns, "the failure"),
             None => (record.healed_ns, "the end of the faults"),
@@ -187,7 +199,9 @@ impl Timeline {
             left_out.push(format!("the last {} of {} failures have no flag", flags.len() - MAX_FLAGS, flags.len()));
             flags.truncate(MAX_FLAGS);
         }
-        let eve = first.as_ref().map_or(vec![], |it| eve(&lanes, it.at_ns));
+        let is_unproven = record.config.has_open_end() && !record.unproven.is_empty();
+        let until_ns = first.as_ref().map(|it| it.at_ns).or(is_unproven.then_some(record.ended_ns));
+        let eve = until_ns.map_or(vec![], |at_ns| eve(record, &lanes, at_ns));
         // Nothing may be beyond the right edge.
         let last = flags.iter().map(|flag| flag.at_ns).max().unwrap_or(0);
         let ended_ns = record.ended_ns.max(last).max(1);
@@ -271,12 +285,15 @@ fn combine(marks: Vec<Mark>, stretch_ns: Ns) -> Vec<Mark> {
     groups.into_values().map(told).collect()
 }
 
-/// Returns the last faults, changes of leaders and ends of processes before `at_ns`, in order of time.
-fn eve(lanes: &[Lane], at_ns: Ns) -> Vec<(Ns, String)> {
+/// Returns the last faults, steps, changes of leaders and ends of processes before `at_ns`, and the last events of an
+/// application, in order of time.
+fn eve(record: &Record, lanes: &[Lane], at_ns: Ns) -> Vec<(Ns, String)> {
     let mut events = Vec::new();
     for mark in lanes.iter().flat_map(|lane| &lane.marks) {
         let told = match mark.sort {
-            Sort::Fault | Sort::Leader | Sort::Process => true,
+            Sort::Fault | Sort::Step | Sort::Process => true,
+            Sort::Leader => mark.from_ns > 0,
+            Sort::Request => mark.shade == "failed",
             Sort::Probe
             | Sort::Excluded
             | Sort::Replicas
@@ -293,7 +310,11 @@ fn eve(lanes: &[Lane], at_ns: Ns) -> Vec<(Ns, String)> {
     events.sort();
     // A fault of several hosts is on the lanes of all of them.
     events.dedup();
-    events.split_off(events.len().saturating_sub(MAX_PRECEDING_EVENTS))
+    let mut events = events.split_off(events.len().saturating_sub(MAX_PRECEDING_EVENTS));
+    let of_application = record.cluster.application.iter().flat_map(|it| it.events.iter().rev());
+    events.extend(of_application.filter(|(ns, _)| *ns <= at_ns).take(MAX_PRECEDING_EVENTS).cloned());
+    events.sort();
+    events
 }
 
 /// Returns the lane of the faults that hit no host, such as those of a webhook or a cloud, if there are any.

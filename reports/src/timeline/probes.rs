@@ -1,13 +1,12 @@
-//! The lanes of what users saw: the success of each probe, and the ready replicas.
+//! The lanes of what users saw: the success of each probe, and the ready replicas of its Service.
 
 use super::{Lane, Mark, Sort, words};
-use crate::text::shortened;
 use crate::triage::counted;
 use record::{Availability, Ns, Probe, ProbeAttempt, Record};
 use std::collections::BTreeMap;
 
 /// Height in pixels that the clients of a probe share.
-const BARS: u32 = 12;
+pub(super) const BARS: u32 = 12;
 
 /// Space in pixels above and below them, in which excluded time shows.
 const MARGIN: u32 = 4;
@@ -15,33 +14,12 @@ const MARGIN: u32 = 4;
 /// Height in pixels of the largest number of ready replicas.
 const REPLICAS: u32 = 36;
 
-/// Maximum number of an application's workloads and Services that have a lane: those with the fewest ready replicas.
-const MAX_SUBJECTS: usize = 8;
-
 /// Characters that fit beside a lane.
 pub(super) const NAME_CHARACTERS: usize = 9;
 
 pub(super) fn lanes(record: &Record) -> Vec<Lane> {
     let probes = record.cluster.availability.iter().map(|it| lane(record, it));
-    let mut counts = Vec::from_iter(record.cluster.application.iter().flat_map(|it| &it.counts));
-    counts.sort_by_key(|(_, changes)| changes.iter().map(|(_, ready)| *ready).min());
-    let subjects = counts.into_iter().take(MAX_SUBJECTS).filter_map(|(subject, changes)| {
-        let name = subject.rsplit([' ', '/']).next()?;
-        let name = if subject.starts_with("Service ") { format!("svc/{name}") } else { name.to_owned() };
-        counts_lane(record, &shortened(&name, NAME_CHARACTERS), &format!("{subject}: "), changes)
-    });
-    let replicas = counts_lane(record, "replicas", "", &record.cluster.ready_replicas);
-    probes.chain(replicas).chain(subjects).chain(steps(record)).collect()
-}
-
-/// Returns the lane of the changes of an application.
-fn steps(record: &Record) -> Option<Lane> {
-    let changes = &record.config.application.as_ref().filter(|it| !it.changes.is_empty())?.changes;
-    let marks = changes.iter().filter(|it| it.at_ns < record.ended_ns).map(|it| {
-        let label = format!("{} {}", it.verb, it.object);
-        Mark { height: BARS, ..mark(Sort::Write, words::OK, it.at_ns, it.at_ns + record.ended_ns / 200, &label) }
-    });
-    Some(Lane { name: "steps".to_owned(), height: BARS, marks: marks.collect() })
+    probes.chain(counts_lane(record, "replicas", "", &record.cluster.ready_replicas)).collect()
 }
 
 fn lane(record: &Record, Availability { probe, excluded, .. }: &Availability) -> Lane {
@@ -78,7 +56,7 @@ fn lane(record: &Record, Availability { probe, excluded, .. }: &Availability) ->
     Lane { name: name.to_owned(), height, marks }
 }
 
-fn counts_lane(record: &Record, name: &str, prefix: &str, changes: &[(Ns, u32)]) -> Option<Lane> {
+pub(super) fn counts_lane(record: &Record, name: &str, prefix: &str, changes: &[(Ns, u32)]) -> Option<Lane> {
     let most = changes.iter().map(|(_, ready)| *ready).max()?.max(1);
     let ends = changes.iter().skip(1).map(|(at_ns, _)| *at_ns).chain([record.ended_ns]);
     let marks = changes.iter().zip(ends).map(|(&(from_ns, ready), until_ns)| {

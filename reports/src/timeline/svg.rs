@@ -17,6 +17,10 @@ const GAP: u32 = 5;
 /// Minimum height of a lane, in pixels, so that its name fits.
 const MIN_LANE_HEIGHT: u32 = 18;
 
+/// Width of a character in the name of a lane, and the least width of all names, in pixels.
+const NAME_PIXELS: usize = 8;
+const MIN_NAMES_WIDTH: usize = 68;
+
 /// Pixels per simulated second before zooming: a trial of two minutes is up to twice as wide as a screen.
 const PIXELS_PER_SECOND: f64 = 12.0;
 
@@ -42,14 +46,22 @@ impl Timeline {
         let tops = self.tops();
         let height = tops.last().map_or(HEAD, |(top, lane)| top + lane_height(lane) + GAP);
         let seconds = self.ended_ns as f64 / 1e9;
-        // A trial that held is shown whole: the style sheet stretches it to the width of the page.
-        let widest = if self.first.is_some() { WIDTHS.1 } else { WIDTHS.0 };
+        // A trial that held is shown whole, and so is an application, whose cause may be minutes before its failure.
+        // The style sheet stretches them to the width of the page.
+        let widest = if self.first.is_some() && !self.sorts().iter().any(|it| matches!(it, Sort::Step | Sort::Request))
+        {
+            WIDTHS.1
+        } else {
+            WIDTHS.0
+        };
         let width = (seconds * PIXELS_PER_SECOND).clamp(WIDTHS.0, widest).round();
         let label = format!("what happened in seed {}, {} simulated seconds", self.seed, seconds.round());
+        let names = self.lanes.iter().map(|it| it.name.chars().count() * NAME_PIXELS).fold(MIN_NAMES_WIDTH, usize::max);
         html! {
             div.timeline {
                 (self.controls())
-                div.scroll tabindex="0" role="group" aria-label="timeline, scrolls sideways" {
+                div.scroll style={ "--names:" (names) "px" } tabindex="0" role="group"
+                    aria-label="timeline, scrolls sideways" {
                     div.names style={ "height:" (height) "px" } {
                         @for (top, lane) in &tops {
                             span style={ "top:" (top) "px;height:" (lane_height(lane)) "px" } { (lane.name) }

@@ -68,13 +68,13 @@ impl Triage<'_> {
     /// Returns the report for a terminal, with ANSI colours.
     pub fn text(&self) -> String {
         let colour = if self.exit_code == 0 { GREEN } else { RED };
-        let blocks = Vec::from_iter(self.lines().map(Block::Text).chain(self.sections()));
+        let blocks = Vec::from_iter(self.lines().map(Block::Text).chain(self.sections(true)));
         format!("{colour}{}{PLAIN}\n{}", self.title(), blocks::terminal(&blocks))
     }
 
     /// Returns the content of `summary.md`.
     pub fn markdown(&self) -> String {
-        let blocks = Vec::from_iter(self.lines().map(Block::Text).chain(self.sections()).chain(self.details()));
+        let blocks = Vec::from_iter(self.lines().map(Block::Text).chain(self.sections(false)).chain(self.details()));
         format!("## {}\n\n{}", self.title(), blocks::markdown(&blocks))
     }
 
@@ -83,7 +83,7 @@ impl Triage<'_> {
         let title = &self.title();
         let tone = if self.exit_code == 0 { Tone::Good } else { Tone::Bad };
         let summary = html! { @for line in self.lines() { p { (line) } } };
-        let body = blocks::sections(&[self.sections(), self.details()].concat());
+        let body = blocks::sections(&[self.sections(false), self.details()].concat());
         Page { title, headline: title, tone, summary, body }.to_html()
     }
 
@@ -110,8 +110,15 @@ impl Triage<'_> {
     }
 
     /// Returns the results of the guarantees in all scenarios together.
-    fn guarantees(&self) -> Option<Block> {
+    fn guarantees(&self, is_terminal: bool) -> Option<Block> {
         let subjects = self.summary.subjects().into_iter().filter(|_| self.summary.trials > 0);
+        if !is_terminal {
+            let titles = |ids: &[record::Guarantee]| Vec::from_iter(ids.iter().map(|id| id.titled())).join(", ");
+            let rows = subjects.map(|(subject, it)| {
+                vec![subject.name().to_owned(), it.share(), titles(&it.failed), titles(&it.not_exercised)]
+            });
+            return scenarios::table(&["guarantees", "held", "failed", "not exercised"], rows);
+        }
         let rows = subjects.flat_map(|(subject, results)| {
             let mut lines = results.exceptions(Naming::Titles, &results.not_exercised).into_iter();
             let first = vec![subject.name().to_owned(), results.share(), lines.next().unwrap_or_default()];
@@ -127,7 +134,7 @@ impl Triage<'_> {
         heading.into_iter().chain(details).collect()
     }
 
-    fn sections(&self) -> Vec<Block> {
+    fn sections(&self, is_terminal: bool) -> Vec<Block> {
         let mut blocks = Vec::new();
         for (standing, heading, _, introduction) in SECTIONS {
             let groups: Vec<_> = self.alarms.groups(standing).collect();
@@ -145,7 +152,8 @@ impl Triage<'_> {
         if !self.tables.is_empty() {
             blocks.push(Block::Heading("What ran".to_owned()));
             blocks.extend(self.tables.iter().cloned().map(Block::Table));
-            let results = [scenarios::shrunk(&self.scenarios), scenarios::probes(&self.scenarios), self.guarantees()];
+            let results =
+                [scenarios::shrunk(&self.scenarios), scenarios::probes(&self.scenarios), self.guarantees(is_terminal)];
             blocks.extend(results.into_iter().flatten());
         }
         blocks.extend(history::blocks(self.nights));

@@ -451,6 +451,7 @@ mod tests {
             steps: None,
             application: None,
             accepted: Vec::new(),
+            ends_at_rest: false,
             shrunk: None,
             backend: <_>::default(),
         }

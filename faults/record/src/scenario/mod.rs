@@ -28,6 +28,7 @@ use injection::Injection;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -79,7 +80,11 @@ pub fn read_scenario(path: &Path, bases: &[Base], read: Option<ReadApplication>)
 
 /// Reads a file as editors save it: in UTF-8 or UTF-16, with or without a byte order mark, with any line ends.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
-    let bytes = fs::read(path)?;
+    let mut bytes = Vec::new();
+    fs::File::open(path)?.take(MAX_READ_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_READ_BYTES {
+        return Err(io::Error::other(format!("it has over {} MB", MAX_READ_BYTES >> 20)));
+    }
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         String::from_utf16(&Vec::from_iter(bytes.as_chunks().0.iter().map(|it| unit(*it)))).ok()
     };
@@ -217,6 +222,7 @@ struct File {
     manifests: Option<Spanned<Vec<String>>>,
     namespace: Option<Spanned<String>>,
     expect: OfDrills,
+    calls: OfDrills,
     nodes: OfDrills,
     pods: OfDrills,
     timing: OfDrills,
@@ -299,6 +305,9 @@ const SECONDS: RangeInclusive<u32> = 1..=31 * 86_400;
 /// Room for the most steps that a file may have.
 const MAX_FILE_BYTES: usize = 2 << 20;
 
+/// Room for a shrunk trial, which contains the manifests of its application.
+const MAX_READ_BYTES: u64 = 64 << 20;
+
 const SECOND_NS: Ns = 1_000_000_000;
 
 /// First id of the faults listed in a file, far above the ids of generated faults.
@@ -342,6 +351,7 @@ fn blank() -> Config {
         steps: None,
         application: None,
         accepted: Vec::new(),
+        ends_at_rest: true,
         shrunk: None,
     }
 }
@@ -399,6 +409,7 @@ impl File {
     /// Returns the entries of `accept`. A misspelt one would accept nothing.
     fn accepted(&self, of_application: &[String]) -> Result<Vec<String>, InvalidSetting> {
         let built_in = Probe::ALL.map(Probe::name).into_iter().chain(Inspected::ALL.map(Inspected::name));
+        let built_in = built_in.chain([crate::UNREADY_NODES, crate::PENDING_WORK]);
         let known: Vec<&str> = built_in.chain(of_application.iter().map(String::as_str)).collect();
         if let Some(unknown) = self.accept.iter().find(|it| !known.contains(&it.get_ref().as_str())) {
             let text = format!("`accept` has {:?}; allowed: {}", unknown.get_ref(), known.join(", "));
@@ -410,6 +421,7 @@ impl File {
     fn check_no_application(&self, changes: &[ChangeStep]) -> Result<(), InvalidSetting> {
         let settings = [
             ("expect", &self.expect),
+            ("calls", &self.calls),
             ("nodes", &self.nodes),
             ("pods", &self.pods),
             ("timing", &self.timing),
@@ -440,7 +452,7 @@ impl File {
         }
         let freeze = &rules.freeze_minority_permille;
         set("freeze_minority_permille", freeze, PERMILLE, |n| config.freeze_minority_permille = n)?;
-        // A trial of an application goes on by itself until the application has healed.
+        // Real hosts cannot tell when they are at rest, and run no application.
         let is_length_open =
             self.base.is_none() && self.time.calm_seconds.is_none() && config.kind() != TrialKind::Application;
         if is_length_open && injections.iter().any(action::may_lose_nodes) {

@@ -24,6 +24,7 @@ fn bases() -> Vec<Base> {
         steps: None,
         application: None,
         accepted: Vec::new(),
+        ends_at_rest: false,
         shrunk: None,
     };
     let cluster = Cluster {

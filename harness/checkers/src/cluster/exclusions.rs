@@ -9,13 +9,11 @@
 //!
 //! The rule reads no status, Lease or log, so the product cannot exclude time itself.
 
-use super::facts::SECOND_NS;
 use crate::slowness::{Slowness, hosts};
 use crate::store::timeline::majorities;
 use faults::aim::{Host, Topology};
 use faults::{Harm, Ns, Work};
-use record::bounds::PULL_BACKOFF_NS;
-use record::{Assumption, ClusterEvent, Injection, Record, Vantage};
+use record::{ClusterEvent, Injection, Record, Vantage};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,8 +58,7 @@ impl Exclusions {
         let down = |period, hosts| Impairment { period, hosts, impaired: Some(Work::Voting), severed: BTreeSet::new() };
         let mut impairments = Vec::new();
         for injection in record.injections.iter().filter(|injection| harms(record, injection)) {
-            let backoff_ns = record.cluster.vantage.backoff_ns().max(pull_backoff_ns(record, injection));
-            let period = (injection.from_ns, injection.until_ns + backoff_ns);
+            let period = (injection.from_ns, injection.until_ns + record.cluster.vantage.backoff_ns());
             let Harm { impaired, severed, .. } = harm(record, injection);
             impairments.push(Impairment {
                 period,
@@ -193,16 +190,6 @@ pub(crate) fn harm(record: &Record, injection: &Injection) -> Harm {
     record.action(injection).map_or_else(unknown, |what| faults::harm(what, &hosts(injection), topology))
 }
 
-/// Returns the longest time that a pull waits for its next attempt after an outage of the registry. Short waits are
-/// left out, because the bounds have room for them.
-fn pull_backoff_ns(record: &Record, injection: &Injection) -> Ns {
-    /// The seconds after the first attempt from which the kubelet waits 80 s, 160 s and then always 300 s.
-    const BACKOFFS_S: [(Ns, Ns); 3] = [(70, 80), (150, 160), (310, PULL_BACKOFF_NS / SECOND_NS)];
-    let outage_s = (injection.until_ns - injection.from_ns) / SECOND_NS;
-    let reached = BACKOFFS_S.iter().rfind(|(from_s, _)| outage_s >= *from_s);
-    reached.filter(|_| record.breaks(injection, &[Assumption::Registry])).map_or(0, |(_, wait_s)| wait_s * SECOND_NS)
-}
-
 /// Returns the periods in which the harness ran no agent on a node.
 fn absences(record: &Record) -> impl Iterator<Item = (u32, Period)> {
     let mut absences: BTreeMap<u32, Vec<Period>> = BTreeMap::new();
@@ -269,6 +256,7 @@ fn overlap_ns(one: Period, other: Period) -> Ns {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::facts::SECOND_NS;
     use crate::cluster::history_builder::ClusterHistoryBuilder;
     use faults::{Component, Cut, FaultAction, Kind, Target};
 

@@ -8,8 +8,8 @@
 //! Objects are taken from the store, revision by revision, and containers from the harness's own observations. The
 //! responses that clients received are only used where a guarantee is about clients.
 //!
-//! The quiet phase of a trial starts when all faults but frozen members are over and users have stopped writing. Most
-//! liveness guarantees allow [`CONVERGE_NS`](record::CONVERGE_NS) from then on.
+//! The quiet phase of a trial starts when all faults but frozen members are over and users have stopped writing.
+//! [`convergence`] is judged by the state at its end.
 
 pub(crate) mod alarms;
 pub(crate) mod apiserver;
@@ -17,6 +17,7 @@ pub(crate) mod availability;
 pub(crate) mod c50_conformance;
 pub(crate) mod cloud;
 pub(crate) mod controllers;
+mod convergence;
 mod documents;
 mod excerpts;
 pub(crate) mod exclusions;

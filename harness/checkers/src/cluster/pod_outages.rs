@@ -24,7 +24,11 @@ struct Uptime<'a> {
 /// deleted before they recovered.
 pub(crate) fn outages(world: &World<'_>) -> Vec<Outage> {
     let mut by_owner: BTreeMap<&str, Vec<Uptime<'_>>> = BTreeMap::new();
-    for life in &world.lives {
+    // Beside an application, the probes' pods would be mistaken for its own.
+    let of_probes = format!("{PODS}{PROBE_NAMESPACE}/");
+    for life in
+        world.lives.iter().filter(|it| world.record.config.application.is_none() || !it.key.starts_with(&of_probes))
+    {
         if let Some(owner) = controller_uid(life.born().pod) {
             by_owner.entry(owner).or_default().extend(uptimes(world, life));
         }

@@ -10,7 +10,7 @@ use api::meta::v1::OwnerReference;
 use api::resource::{self, Resource};
 use api::{IntOrString, ObjectMeta};
 use faults::Ns;
-use record::{Answer, CONVERGE_NS, CUSTOM_GROUP, FORCE_DELETE, UserWrite};
+use record::{Answer, CUSTOM_GROUP, FORCE_DELETE, UserWrite};
 use std::collections::BTreeMap;
 
 /// Registry prefix of Services.
@@ -266,9 +266,7 @@ impl Settling {
         self.since_ns.map(|since_ns| since_ns.max(self.from_ns))
     }
 
-    /// Checks that the condition became permanently true within [`CONVERGE_NS`] plus `extra_ns`, counted from the start
-    /// of the quiet phase or, if later, from when it could be expected. `says` describes the condition. Does not count
-    /// as a test if there is still time left at the end of the trial.
+    /// Checks that the condition holds at the end, unless it may take `extra_ns` more. `says` describes it.
     pub(crate) fn judge(
         &self,
         world: &World<'_>,
@@ -277,17 +275,9 @@ impl Settling {
         says: impl FnOnce() -> String,
     ) {
         let due_ns = self.from_ns.max(world.quiet_ns).saturating_add(extra_ns);
-        let until_ns = self.since_ns.unwrap_or(world.record.ended_ns);
-        let late_ns = until_ns.saturating_sub(due_ns);
-        if self.since_ns.is_none() && late_ns <= CONVERGE_NS {
-            return;
-        }
-        findings.tested(1);
-        findings.took(late_ns);
-        if late_ns > CONVERGE_NS {
-            let when = if self.since_ns.is_some() { "converged only at" } else { "not converged by" };
-            findings.violated(until_ns, format!("{}: {when} {until_ns} ns, expected from {due_ns} ns on", says()));
-        }
+        let until_ns = self.since_ns.map_or(world.record.ended_ns, |since_ns| since_ns.min(world.record.ended_ns - 1));
+        let is_judged = world.judge_difference(None, (due_ns, until_ns), findings, says);
+        findings.tested(is_judged.into());
     }
 }
 

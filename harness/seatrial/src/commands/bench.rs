@@ -217,6 +217,7 @@ fn of_length(mut config: Config, seconds: Option<u64>) -> Config {
         // `faults_ns` is at most `wanted_ns`, so it fits in a `u64`.
         config.faults_ns = u64::try_from(faults_ns).unwrap_or(wanted_ns);
         config.calm_ns = wanted_ns - config.faults_ns;
+        config.ends_at_rest = false;
     }
     config
 }

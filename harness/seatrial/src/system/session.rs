@@ -76,7 +76,7 @@ impl Application for Session {
         Arc::clone(&self.manifests).install(hosts)
     }
 
-    fn play(self: Arc<Self>, fault_phase: Duration, calm_phase: Duration) -> BoxFuture<'static, ()> {
+    fn play(self: Arc<Self>, fault_phase: Duration) -> BoxFuture<'static, ()> {
         let Processes { world, test, .. } = &*self.processes;
         let history = self.history.get_or_init(|| {
             let origin_ns = world.now_ns() - world.now_ns() % SECOND;
@@ -94,7 +94,11 @@ impl Application for Session {
             };
             self.processes.start_client(number, Box::pin(run));
         }
-        Arc::clone(&self.manifests).play(fault_phase, calm_phase)
+        Arc::clone(&self.manifests).play(fault_phase)
+    }
+
+    fn is_at_rest(&self) -> bool {
+        self.manifests.is_at_rest()
     }
 
     fn finish(&self) -> ApplicationHistory {

@@ -46,8 +46,7 @@ stringData: {{password: {PASSWORD}}}
 }
 
 fn run(folder: &Folder, text: &str) -> Ended {
-    fs::write(folder.0.join("q.toml"), format!("{HEAD}{text}")).unwrap();
-    folder.run(&["run", "--scenario", "q.toml", "--seed", "1"])
+    folder.scenario(&format!("{HEAD}{text}"))
 }
 
 fn worst_seconds(folder: &Folder, measure: &str) -> u64 {
@@ -74,7 +73,7 @@ fn an_outage_is_measured_without_servers_and_fails_when_it_exceeds_its_limit() {
 }
 
 /// Adds objects to the application.
-fn add(folder: &Folder, objects: &str) {
+pub fn add(folder: &Folder, objects: &str) {
     let path = folder.0.join("web.yaml");
     fs::write(&path, format!("{}---\n{objects}", fs::read_to_string(&path).unwrap())).unwrap();
 }

@@ -9,6 +9,7 @@ mod commands;
 mod counts;
 mod docs;
 mod drill;
+mod judge;
 mod lasting;
 mod operator;
 mod operator_input;

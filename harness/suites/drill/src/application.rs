@@ -29,6 +29,9 @@ pub const VERSION: &str = "drill.seaworthy.io/version";
 /// The annotation of a pod template whose pods never serve.
 pub const BROKEN: &str = "drill.seaworthy.io/broken";
 
+/// The annotation of a pod with the numbers of its workload and its version.
+pub const REPLICA: &str = "drill.seaworthy.io/replica";
+
 /// The subject of the drills.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Application {

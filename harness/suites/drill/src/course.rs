@@ -163,8 +163,19 @@ impl Course {
 
     /// Returns the periods in which replicas were missing.
     pub(crate) fn shortages(&self, end_ms: u64) -> Vec<Range<u64>> {
-        let wanted = |at_ms| self.resized.iter().find(|(until_ms, _)| at_ms < *until_ms).map_or(self.wanted, |it| it.1);
-        self.periods_below(wanted, end_ms)
+        self.periods_short_of(u32::MAX, end_ms)
+    }
+
+    /// Returns the periods in which fewer replicas were ready than were wanted, or than `enough`. A scenario samples
+    /// the store, so it may see a container stop a moment before the order to stop it.
+    pub(crate) fn periods_short_of(&self, enough: u32, end_ms: u64) -> Vec<Range<u64>> {
+        let mut periods = self.periods_below(|at_ms| self.wanted_at(at_ms).min(enough), end_ms);
+        periods.retain(|it| it.end == end_ms || it.end - it.start > MIN_GAP_MS || self.resized.is_empty());
+        periods
+    }
+
+    fn wanted_at(&self, at_ms: u64) -> u32 {
+        self.resized.iter().find(|(until_ms, _)| at_ms < *until_ms).map_or(self.wanted, |it| it.1)
     }
 
     /// Returns the periods in which the count was below the `level` of that time.
@@ -203,9 +214,9 @@ mod tests {
 
     #[test]
     fn replicas_are_missing_only_once_they_are_wanted() {
-        let ready = vec![(0, 2), (57, 4), (90, 1)];
-        let course = Course { wanted: 1, resized: vec![(50, 2), (80, 4)], ready, ..Course::default() };
-        assert_eq!(course.heal_ms(), Some(7));
+        let ready = vec![(0, 2), (5_700, 4), (7_950, 1)];
+        let course = Course { wanted: 1, resized: vec![(5_000, 2), (8_000, 4)], ready, ..Course::default() };
+        assert_eq!((course.heal_ms(), course.shortages(9_000).len()), (Some(700), 1));
     }
 
     #[test]

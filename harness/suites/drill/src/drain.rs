@@ -60,7 +60,7 @@ pub(crate) async fn drain_all(cluster: &Cluster, seed: u64) -> Result<Vec<Defect
 async fn set_cordoned(cluster: &Cluster, node: &str, is_cordoned: bool) -> Result<Option<Cause>, RunError> {
     let result = cluster.set_cordoned(node, is_cordoned).await;
     let mut observer = cluster.observer();
-    observer.set_without_clients(is_cordoned.then_some(node));
+    observer.set_clients(node, !is_cordoned);
     let Err(error) = result else { return Ok(None) };
     Ok(Some(causes::of_webhook(&observer, "nodes cannot be changed").ok_or(error)?))
 }

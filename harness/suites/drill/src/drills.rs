@@ -261,7 +261,7 @@ async fn storm(cluster: &Cluster) {
         let Some(pod) = pods.get(random.below(pods.len().max(1) as u64) as usize) else { break };
         let node = controllers::pod::node(pod);
         // No manifest can keep a Service that is local to a node working while its pod there is gone.
-        cluster.observer().set_without_clients(Some(node));
+        cluster.observer().set_clients(node, false);
         if random.chance(250) {
             cluster.observer().announce(Disruption::Deletion, format!("pod {} is deleted", pod.name()));
             if let Err(error) = cluster.delete(&Pod::resource().path(pod.namespace(), pod.name())).await {
@@ -271,7 +271,7 @@ async fn storm(cluster: &Cluster) {
             interrupt_node(cluster, node, &mut random).await;
         }
         cluster.settle().await;
-        cluster.observer().set_without_clients(None);
+        cluster.observer().set_clients(node, true);
     }
 }
 

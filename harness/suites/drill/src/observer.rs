@@ -9,7 +9,7 @@ use crate::hooks::UPGRADE;
 use crate::outcome::Event;
 use crate::state::{Disruption, MAX_WAIT, Replica, Stage, State, is_preempted, stage};
 use crate::traffic::{ANY_PORT, Traffic};
-use crate::workload::containers::{Version, parse_image, pre_stop_seconds};
+use crate::workload::containers::{Version, pre_stop_seconds, replica_of};
 use crate::workload::{Kind, Model, Workload};
 use api::apps::v1::DaemonSet;
 use api::core::v1::{Node, PersistentVolumeClaim, Pod};
@@ -274,8 +274,7 @@ impl Observer {
     }
 
     fn pod_changed(&mut self, pod: Arc<Pod>) {
-        let image = pod.spec.as_ref().and_then(|spec| spec.containers.first()?.image.as_deref());
-        let Some((workload, version)) = image.and_then(parse_image) else { return };
+        let Some((workload, version)) = replica_of(&pod) else { return };
         let new = || Replica {
             pod: pod.clone(),
             workload,
@@ -285,7 +284,8 @@ impl Observer {
             stage: Stage::Created,
         };
         let replica = self.replicas.entry(pod.uid().to_owned()).or_insert_with(new);
-        replica.pod = pod.clone();
+        // A pod without a controller gets a new version in place.
+        (replica.pod, replica.version) = (pod.clone(), version);
         let (stage, text) = stage(&pod);
         if stage > replica.stage {
             replica.stage = stage;
@@ -363,9 +363,10 @@ impl Observer {
         self.sample();
     }
 
-    /// Sets the node on which no client runs.
-    pub(crate) fn set_without_clients(&mut self, node: Option<&str>) {
-        self.traffic.without_clients = node.map(str::to_owned).into_iter().collect();
+    /// Sets whether clients run on a node.
+    pub(crate) fn set_clients(&mut self, node: &str, has_clients: bool) {
+        self.traffic.without_clients.retain(|it| it != node);
+        self.traffic.without_clients.extend((!has_clients).then(|| node.to_owned()));
         self.outdated.extend(0..self.state.model.services.len());
         self.sample();
     }

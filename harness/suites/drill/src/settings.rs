@@ -15,6 +15,8 @@ pub struct Settings {
     pub timings: Vec<(Subject, Timing)>,
     /// In the order of the file.
     pub expectations: Vec<Expectation>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub calls: Vec<Call>,
     /// The time from a change of an EndpointSlice until requests follow it.
     pub routing_lag_seconds: u32,
     /// True if warnings fail the run.
@@ -41,6 +43,7 @@ impl Default for Settings {
             timing: Timing::default(),
             timings: Vec::new(),
             expectations: Vec::new(),
+            calls: Vec::new(),
             routing_lag_seconds: DEFAULT_ROUTING_LAG_SECONDS,
             strict: false,
             accepted: BTreeMap::new(),
@@ -97,6 +100,15 @@ impl Default for Timing {
     fn default() -> Self {
         Self { start_seconds: 5, shutdown_delay_seconds: 0, shutdown_seconds: 1, is_start_assumed: true }
     }
+}
+
+/// The requests that the pods of a workload send to a Service, in a scenario.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Call {
+    pub from: Subject,
+    pub to: Subject,
+    /// True if a pod fails its readiness probe while its requests fail.
+    pub is_needed: bool,
 }
 
 /// Limits that the user has set.

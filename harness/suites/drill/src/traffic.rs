@@ -34,6 +34,9 @@ pub(crate) struct Traffic {
     pub hung: BTreeSet<String>,
     /// Nodes on which no client runs, because they are drained or recover from a fault.
     pub without_clients: BTreeSet<String>,
+    /// Each workload whose pods are ready only while they reach a Service, with that Service and the UIDs of those that
+    /// do.
+    pub needs: BTreeMap<(usize, usize), BTreeSet<String>>,
     model: Arc<Model>,
     numbers: BTreeMap<ServiceKey, usize>,
     slices: Slices,
@@ -95,6 +98,7 @@ pub(crate) enum Reply {
 struct Processes {
     workload: usize,
     version: Version,
+    has_served: bool,
     /// By name: the number of starts, and the reply of the latest.
     containers: BTreeMap<String, (u32, Reply)>,
 }
@@ -108,6 +112,7 @@ impl Traffic {
             down: BTreeSet::new(),
             hung: BTreeSet::new(),
             without_clients: BTreeSet::new(),
+            needs: BTreeMap::new(),
             numbers: keys.zip(0..).collect(),
             slices: Slices::default(),
             pods: BTreeMap::new(),
@@ -175,8 +180,12 @@ impl Traffic {
 
     /// Records the start of a container. Returns the number of this start, for [`Self::container_serves`].
     pub(crate) fn container_started(&mut self, uid: &str, name: &str, workload: usize, version: Version) -> u32 {
-        let pod =
-            self.pods.entry(uid.to_owned()).or_insert(Processes { workload, version, containers: BTreeMap::new() });
+        let pod = self.pods.entry(uid.to_owned()).or_insert(Processes {
+            workload,
+            version,
+            has_served: false,
+            containers: BTreeMap::new(),
+        });
         let start = match pod.containers.get(name) {
             Some((start, Reply::Stopped)) => start + 1,
             // A new agent has adopted it.
@@ -189,9 +198,10 @@ impl Traffic {
 
     /// Records that a container listens, unless it has stopped since this start.
     pub(crate) fn container_serves(&mut self, uid: &str, name: &str, start: u32) {
-        let container = self.pods.get_mut(uid).and_then(|pod| pod.containers.get_mut(name));
-        if let Some(container) = container.filter(|it| **it == (start, Reply::Starting)) {
+        let Some(pod) = self.pods.get_mut(uid) else { return };
+        if let Some(container) = pod.containers.get_mut(name).filter(|it| **it == (start, Reply::Starting)) {
             container.1 = Reply::Served;
+            pod.has_served |= name == self.model.workloads[pod.workload].at(pod.version).main;
         }
     }
 
@@ -211,6 +221,18 @@ impl Traffic {
     /// Returns whether the main container of a pod listens.
     pub(crate) fn serves(&self, uid: &str) -> bool {
         !self.hung.contains(uid) && self.main_reply(uid) == Some(Reply::Served)
+    }
+
+    /// Returns whether the main container of a pod has ever listened.
+    pub(crate) fn has_served(&self, uid: &str) -> bool {
+        self.pods.get(uid).is_some_and(|pod| pod.has_served)
+    }
+
+    /// Returns a Service that a running pod needs, and does not reach.
+    pub(crate) fn missed_need(&self, uid: &str) -> Option<usize> {
+        let (workload, _) = self.origin(uid).filter(|_| self.serves(uid))?;
+        let mut needs = self.needs.iter();
+        needs.find(|((of, _), reaching)| *of == workload && !reaching.contains(uid)).map(|((_, service), _)| *service)
     }
 
     /// Returns whether the main container of a pod has run, and has stopped.
@@ -258,11 +280,20 @@ impl Traffic {
     /// Returns those of a Service's `routes` that clients use.
     pub(crate) fn in_use<'a>(&'a self, service: usize, routes: &'a [Route]) -> impl Iterator<Item = &'a Route> {
         let Routing { watched, was_empty, .. } = &self.routings[service];
-        // If an upgrade renumbers all ports, the clients are assumed to follow.
-        let is_renumbered = !watched.is_empty() && routes.iter().all(|it| !watched.contains(&it.port));
+        // If the upgrade of a drill renumbers all ports, that is a finding, and the clients are assumed to follow.
+        let is_renumbered =
+            !self.model.is_scenario && !watched.is_empty() && routes.iter().all(|it| !watched.contains(&it.port));
         let is_absent = |node: &String| self.down.contains(node) || self.without_clients.contains(node);
         let called = routes.iter().filter(move |it| *was_empty || is_renumbered || watched.contains(&it.port));
         called.filter(move |it| !it.client.as_ref().is_some_and(is_absent))
+    }
+
+    /// Returns a port that the clients of a Service call, and that it no longer has.
+    pub(crate) fn lost_port(&self, service: usize) -> Option<u16> {
+        let Routing { watched, service, .. } = &self.routings[service];
+        let ports = service.as_ref()?.spec.as_ref()?.ports.as_ref()?;
+        let is_lost = |port: &u16| *port != ANY_PORT && ports.iter().all(|it| it.port != i32::from(*port));
+        watched.iter().copied().find(is_lost)
     }
 
     /// Returns the TCP ports that the clients of a Service call. Those of a headless one are ports of its pods.

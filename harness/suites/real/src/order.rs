@@ -76,6 +76,7 @@ impl Order {
             steps: None,
             application: None,
             accepted: Vec::new(),
+            ends_at_rest: false,
             shrunk: None,
         };
         config.workloads = Some(workloads(&config, seed));

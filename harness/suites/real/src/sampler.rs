@@ -1,9 +1,8 @@
-//! Samples running servers over their own API, as an administrator: the state of the stores, the queues, and the caches
-//! of components.
+//! Samples running servers over their own API, as an administrator: the state of the stores, and the caches of
+//! components.
 //!
 //! ```text
 //! per server, every SAMPLE_NS:    /debug/history/N -> State; Applied, once per revision, from the first server with it
-//!             every QUEUES_EVERY: /debug/view      -> the longest queues
 //! at the end:                     /debug/caches    -> the cached objects of each component that leads
 //! ```
 //!
@@ -24,9 +23,6 @@ use std::time::Duration;
 
 /// Timeout of a request. A paused server never responds.
 const TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Interval between samples of the queues. It can be long, because a stuck key stays queued for minutes.
-const QUEUE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Maximum tolerance, however late changes were observed. A larger one would hide real failures from the checkers.
 pub(crate) const MAX_SLACK_NS: Ns = 10 * SECOND;
@@ -56,8 +52,6 @@ pub(crate) struct Server {
 #[derive(Debug, Default)]
 pub(crate) struct Samples {
     observations: Vec<Observation>,
-    /// The highest number of keys and the longest wait of each queue, by process, component and queue.
-    queues: BTreeMap<String, (u64, Ns)>,
     /// The longest time that may have passed between a change and its observation.
     longest_delay_ns: Ns,
     /// The time of the last request whose response had no new revision.
@@ -106,17 +100,6 @@ struct Changed {
 }
 
 #[derive(Debug, Deserialize)]
-struct View {
-    queues: BTreeMap<String, BTreeMap<String, Queue>>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Queue {
-    length: u64,
-    oldest_ms: u64,
-}
-
-#[derive(Debug, Deserialize)]
 struct Known {
     prefixes: Vec<String>,
     objects: BTreeMap<String, i64>,
@@ -154,12 +137,8 @@ impl Server {
 impl Sampler {
     pub(crate) fn start(admin: &ClientConfig, clock: Clock) -> Self {
         let (shared, servers) = (Shared { seen: Arc::default(), clock }, Server::all(admin));
-        let tasks = servers.iter().flat_map(|server| {
-            [
-                rt::task::spawn("history", shared.clone().follow(server.clone())).abort_on_drop(),
-                rt::task::spawn("queues", shared.clone().follow_queues(server.clone())).abort_on_drop(),
-            ]
-        });
+        let tasks =
+            servers.iter().map(|it| rt::task::spawn("history", shared.clone().follow(it.clone())).abort_on_drop());
         Self { tasks: tasks.collect(), shared, servers }
     }
 
@@ -174,7 +153,6 @@ impl Sampler {
         let Self { shared, servers, tasks } = self;
         drop(tasks);
         for server in &servers {
-            shared.sample_queues(server).await;
             let caches = server.caches().await.unwrap_or_default();
             shared.seen().caches.extend(caches);
         }
@@ -197,14 +175,6 @@ impl Shared {
         }
     }
 
-    /// Samples a server's queues forever.
-    async fn follow_queues(self, server: Server) {
-        loop {
-            self.sample_queues(&server).await;
-            rt::time::sleep(QUEUE_INTERVAL).await;
-        }
-    }
-
     /// Samples a server's history until nothing new is left. Returns whether the server responded.
     async fn sample(&self, server: &Server) -> bool {
         loop {
@@ -213,19 +183,6 @@ impl Shared {
             let Some(history) = server.ask::<History>(&path).await else { return false };
             if !self.seen().take(asked_ns..self.clock.now_ns(), server.member, history) {
                 return true;
-            }
-        }
-    }
-
-    /// Samples a server's queues once.
-    async fn sample_queues(&self, server: &Server) {
-        let Some(view) = server.ask::<View>("/debug/view").await else { return };
-        let mut seen = self.seen();
-        for (component, queues) in view.queues {
-            for (queue, Queue { length, oldest_ms }) in queues {
-                let name = format!("s{}/{component}/{queue}", server.member + 1);
-                let most = seen.queues.entry(name).or_default();
-                *most = (most.0.max(length), most.1.max(oldest_ms * 1_000_000));
             }
         }
     }
@@ -241,7 +198,6 @@ impl Samples {
         self.drop_ambiguous_states(&record.observations);
         record.observations.append(&mut self.observations);
         record.observations.sort_by_key(Observation::at_ns);
-        record.cluster.end.queues = self.queues;
         record.cluster.end.caches = self.caches;
         record.slack_ns = self.longest_delay_ns.clamp(record.slack_ns, MAX_SLACK_NS);
         report_silent(record, &self.silent);

@@ -29,9 +29,11 @@ pub trait Application: Send + Sync {
     /// Installs the application, and finds out which clients can call it. Returns whether it has become ready.
     fn install(self: Arc<Self>, hosts: ClientHosts) -> BoxFuture<'static, bool>;
 
-    /// Makes the scenario's changes. Returns once the application has healed or is stuck, but not before both phases
-    /// are over.
-    fn play(self: Arc<Self>, fault_phase: Duration, calm_phase: Duration) -> BoxFuture<'static, ()>;
+    /// Makes the scenario's changes. Returns once they and the fault phase are over.
+    fn play(self: Arc<Self>, fault_phase: Duration) -> BoxFuture<'static, ()>;
+
+    /// Returns whether it has healed, or is stuck.
+    fn is_at_rest(&self) -> bool;
 
     /// Returns the measurements and the broken expectations, without [`ApplicationHistory::ready_ns`].
     fn finish(&self) -> ApplicationHistory;
@@ -43,6 +45,8 @@ pub struct ClientHosts {
     /// A host that runs a proxy, and is not a node.
     pub outside: HostId,
     pub nodes: Vec<HostId>,
+    /// The time for which pods stay on a node that is not ready.
+    pub toleration: Duration,
     pub phases: rt::Live<Phases>,
     /// Adds a line to the event log.
     pub log: Arc<dyn Fn(&str) + Send + Sync>,
@@ -57,8 +61,6 @@ pub struct Disruption {
     pub isolated: BTreeSet<u32>,
     /// UIDs of the pods that never respond.
     pub hung: BTreeSet<String>,
-    /// Nodes that any fault is on.
-    pub touched: BTreeSet<u32>,
     /// True if a fault is active.
     pub has_faults: bool,
 }

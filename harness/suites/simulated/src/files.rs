@@ -197,4 +197,12 @@ impl Programs for Observed {
     fn exists(&self, image: &str) -> bool {
         self.programs.exists(image)
     }
+
+    fn user(&self) -> Option<i64> {
+        self.programs.user()
+    }
+
+    fn passes(&self, container: &ContainerSpec, command: &[String]) -> bool {
+        self.programs.passes(container, command)
+    }
 }

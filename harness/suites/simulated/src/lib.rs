@@ -21,7 +21,7 @@
 //! |---|---|
 //! | `operations`, `stage` | the simulations: of the whole program, and of all other scenarios |
 //! | `settings`, `external`, `linked`, `suite` | the configuration of servers, and the parts that few scenarios run |
-//! | `listener`, `observer`, `sampler`, `archive`, `log`, `routes`, `encryption` | observations |
+//! | `listener`, `observer`, `sampler`, `archive`, `log`, `rest`, `routes`, `encryption` | observations |
 //! | `application`, `injector`, `component`, `crowd`, `view`, `writes` | faults, and the application under them |
 //! | `credentials`, `disks`, `files`, `local_volumes`, `logind`, `kernels`, `metrics` | the surroundings of hosts |
 //! | `addresses`, `effects`, `trial` | shared values |
@@ -50,6 +50,7 @@ mod logind;
 mod metrics;
 mod observer;
 mod operations;
+mod rest;
 mod routes;
 mod sampler;
 mod settings;
@@ -327,6 +328,7 @@ pub fn scenario(name: &str) -> Option<Config> {
         steps: None,
         application: None,
         accepted: Vec::new(),
+        ends_at_rest: false,
         shrunk: None,
     };
     match name {

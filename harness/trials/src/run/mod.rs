@@ -168,7 +168,7 @@ impl TrialResult {
     pub fn died(config: &Config, seed: u64, why: &str) -> Self {
         let repeat = trial::repeat(config, seed);
         Self {
-            summary: Summary::crashed(seed),
+            summary: Summary { death: Some((seed, why.to_owned())), ..Summary::crashed(seed) },
             failed: BTreeSet::from([CRASH.to_owned()]),
             headline: Some(format!("{CRASH} of seed {seed}: {}; repeat it with: {repeat}", why.replace('\n', " "))),
             ..Self::default()

@@ -165,8 +165,8 @@ pub const JOBS: &[Job] = &[
     },
     Job {
         name: "verdicts",
-        about: "Checks that no trial passes with a harmful fault on all hosts of a role",
-        steps: &["cargo test -p seatrial --test integration -- --ignored lasting::every_"],
+        about: "Tests the verdict with lasting faults, harmless steps and more idle time",
+        steps: &["cargo test -p seatrial --test integration -- --ignored lasting::every_ judge::every_"],
         ..PLAIN
     },
     Job {

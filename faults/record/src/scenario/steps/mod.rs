@@ -58,7 +58,6 @@ pub struct ChangeStep {
     pub patch: Option<Value>,
     /// True if the new pods never serve.
     pub is_broken: bool,
-    pub for_ns: Option<Ns>,
 }
 
 /// The keys and values of a step.
@@ -132,7 +131,8 @@ impl Step {
 
     fn change(&self, number: u32, verb: &str) -> Result<TimedChange, Problem> {
         let (at_ns, range_ns) = self.require("at", time::range)?;
-        Ok(TimedChange { step: number, at_ns, range_ns, verb: verb.to_owned(), object: self.require(verb, text)? })
+        let (object, for_ns) = (self.require(verb, text)?, self.read("for", time::duration)?);
+        Ok(TimedChange { step: number, at_ns, range_ns, verb: verb.to_owned(), object, for_ns })
     }
 }
 
@@ -200,7 +200,6 @@ pub(super) fn changes(steps: &[WrittenStep]) -> Result<Vec<ChangeStep>, InvalidS
                 replicas: step.read("replicas", count)?,
                 patch: step.get("with").cloned(),
                 is_broken: step.read("broken", flag)?.unwrap_or(false),
-                for_ns: step.read("for", time::duration)?,
             }))
         })
     };
@@ -253,8 +252,9 @@ pub(crate) fn read_case(steps: &[WrittenStep]) -> Result<(Vec<Fault>, Vec<TimedC
         written.with(|step| {
             step.require("at", time::duration)?;
             match step.verb()? {
-                Some((verb, _)) => {
-                    step.check_keys(&["at", verb, "id"])?;
+                Some((verb, keys)) => {
+                    let duration = keys.iter().copied().filter(|key| *key == "for");
+                    step.check_keys(&Vec::from_iter(["at", verb, "id"].into_iter().chain(duration)))?;
                     changes.push(step.change(step.require("id", count)?, verb)?);
                 }
                 None => faults.push(fault::of_case(step, id)?),
@@ -272,7 +272,7 @@ pub(crate) fn write_case(faults: &[Fault], changes: &[TimedChange], has_ids: boo
     changes.sort_by_key(|it| std::cmp::Reverse((it.at_ns, it.step)));
     let change = |it: &TimedChange| {
         let pairs = [("at", time::text(it.at_ns).into()), (it.verb.as_str(), it.object.as_str().into())];
-        line(pairs.into_iter().chain(id(it.step)))
+        line(pairs.into_iter().chain(it.for_ns.map(|ns| ("for", time::text(ns).into()))).chain(id(it.step)))
     };
     let mut lines = Vec::new();
     for fault in faults {

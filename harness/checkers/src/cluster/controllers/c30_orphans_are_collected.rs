@@ -1,5 +1,5 @@
-//! C30: dependents of a missing owner are deleted in time unless they are orphaned, have another owner, or are held by
-//! a finalizer.
+//! C30: dependents of a missing owner are deleted unless they are orphaned, have another owner, or are held by a
+//! finalizer.
 
 use crate::cluster::World;
 use crate::cluster::documents::boats_definition_key;
@@ -7,13 +7,13 @@ use crate::cluster::workload_facts::{BOAT, is_being_deleted, owner_key, owners_o
 use crate::findings::Findings;
 use api::ObjectMeta;
 use faults::Ns;
-use record::{CONVERGE_NS, Guarantee, Verdict};
+use record::{Guarantee, Verdict};
 use std::collections::BTreeMap;
 
-/// Checks how long each object whose owners are all gone takes to be deleted in the quiet phase.
+/// Checks that no object whose owners are all gone is left at the end.
 ///
-/// The time ends when the object is gone or marked for deletion. From then on a finalizer holds it or, if it is a pod,
-/// its node (see C36). The time also ends when its owners change, because it was adopted or released. An owner of a
+/// The work is done when the object is gone or marked for deletion. From then on a finalizer holds it or, if it is a
+/// pod, its node (see C36). It is also done when its owners change, because it was adopted or released. An owner of a
 /// kind that is not served may exist elsewhere, and a namespaced owner of a cluster-scoped object is a user's mistake.
 /// Neither counts as missing.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
@@ -49,21 +49,9 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             if over && until_ns < since_ns.max(missing_ns) {
                 continue;
             }
-            let late_ns = until_ns.saturating_sub(from_ns);
-            if !over && late_ns <= CONVERGE_NS {
-                continue;
-            }
-            findings.tested(1);
-            findings.took(late_ns);
-            if late_ns > CONVERGE_NS {
-                let how = if over { "was deleted only at" } else { "is still not deleted at" };
-                let text = format!(
-                    "{key} ({uid}), without owners since {} ns, {how} {until_ns} ns (version {})",
-                    since_ns.max(missing_ns),
-                    commit.revision
-                );
-                findings.violated(until_ns, text);
-            }
+            let says = || format!("{key} ({uid}) has no owner at revision {}, and is not deleted", commit.revision);
+            let is_judged = world.judge_difference(None, (from_ns, until_ns), &mut findings, says);
+            findings.tested(is_judged.into());
         }
     }
     findings.verdict()
@@ -156,15 +144,11 @@ mod tests {
     }
 
     #[test]
-    fn missing_or_late_deletion_is_flagged() {
-        builder()
-            .flags(check, "core/pods/default/a (uid-a), without owners since 200000000000 ns, is still not deleted");
-        let mut late = builder();
-        late.at(261).delete(POD);
-        late.flags(check, "was deleted only at 261000000000 ns (version 5)");
+    fn missing_deletion_is_flagged() {
+        builder().flags(check, "(uid-a) has no owner at revision 5, and is not deleted, although nothing was pending");
         let mut never = ClusterHistoryBuilder::new();
         never.put(POD, &pod("uid-never", ""));
-        never.flags(check, "without owners since 1000000000 ns, is still not deleted at 600000000000 ns");
+        never.flags(check, "nothing was pending from 100 s on");
     }
 
     #[test]
@@ -176,7 +160,7 @@ mod tests {
             builder.put(POD, &pod("uid-never", "").replace("ReplicaSet", BOAT).replace("apps", record::CUSTOM_GROUP));
             builder
         };
-        defined().flags(check, "is still not deleted");
+        defined().flags(check, "is not deleted");
         defined().delete(DEFINITION).passes(check, Guarantee::C30, 0);
     }
 }

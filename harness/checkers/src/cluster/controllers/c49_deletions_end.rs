@@ -1,20 +1,18 @@
-//! C49: terminating objects of every kind are removed in time.
+//! C49: terminating objects of every kind are removed.
 
 use crate::cluster::cloud::exclusions::has_cloud_finalizer;
 use crate::cluster::excerpts::CLAIMS;
-use crate::cluster::facts::{SECOND_NS, deletion_grace_ns, grace_ns, is_active};
+use crate::cluster::facts::{deletion_grace_ns, grace_ns, is_active};
 use crate::cluster::objects::REGISTRY;
 use crate::cluster::workload_facts::{NAMESPACES, has_foreign_finalizer, is_being_deleted, namespace_of};
 use crate::cluster::{Commit, World};
 use crate::findings::Findings;
 use faults::Ns;
-use record::{CONVERGE_NS, Guarantee, Verdict};
+use record::{Guarantee, Verdict};
 use std::collections::BTreeMap;
 
-/// Checks, for each object that is being deleted in the quiet phase, the time until it is gone. The time counts from
-/// the latest of: the start of the quiet phase, its deletion, and the removal of the last user finalizer in its
-/// namespace. A namespace waits for its contents, an owner may wait for its dependents, and a claim waits for the pods
-/// that use it.
+/// Checks that no object is still being deleted at the end, unless a user's finalizer in its namespace is pending. A
+/// namespace waits for its contents, an owner may wait for its dependents, and a claim waits for the pods that use it.
 ///
 /// Pods, and objects that wait for them, may take their grace period: the longest one in the namespace applies. C36
 /// checks the pods themselves, and C95 the objects that wait for a cloud.
@@ -56,16 +54,10 @@ fn judge(
     let held_ns = held.until_ns.get(namespace).copied().unwrap_or(0);
     let grace_ns = held.grace_ns.get(namespace).copied().unwrap_or(0);
     let from_ns = world.quiet_ns.max(deleted.at_ns).max(held_ns).max(held.in_use_until_ns(key, deleted));
-    let (took_ns, is_over) = (until_ns.saturating_sub(from_ns), until_ns < world.record.ended_ns);
-    if until_ns <= from_ns || (!is_over && took_ns <= grace_ns + CONVERGE_NS) {
-        return;
-    }
-    findings.tested(1);
-    findings.took(took_ns.saturating_sub(grace_ns));
-    if took_ns > grace_ns + CONVERGE_NS {
-        let (deleted_s, until_s) = (deleted.at_ns / SECOND_NS, until_ns / SECOND_NS);
-        let text = format!("{key} was still being deleted at {until_s} s, since {deleted_s} s, and nothing held it");
-        findings.violated(until_ns, text);
+    if until_ns > from_ns {
+        let says = || format!("{key} is still being deleted");
+        let is_judged = world.judge_difference(None, (from_ns + grace_ns, until_ns), findings, says);
+        findings.tested(is_judged.into());
     }
 }
 
@@ -160,13 +152,12 @@ mod tests {
             .put("core/namespaces/n", &format!(r#"{{"metadata":{{{metadata},"finalizers":["example.com/x"]}}}}"#));
         history.passes(check, Guarantee::C49, 0);
         history.at(300).put("core/namespaces/n", &format!(r#"{{"metadata":{{{metadata}}}}}"#));
-        history.flags(check, "still being deleted at 600 s");
+        history.flags(check, "from 300 s on");
     }
 
     #[test]
     fn a_namespace_that_stays_is_flagged() {
-        history(130, Some(195)).flags(check, "namespaces/n was still being deleted at 195 s, since 120 s");
-        history(130, None).flags(check, "still being deleted at 600 s");
+        history(130, None).flags(check, "namespaces/n is still being deleted, although nothing was pending from 130 s");
     }
 
     #[test]
@@ -180,6 +171,6 @@ mod tests {
             history
         };
         history("a").passes(check, Guarantee::C49, 0);
-        history("b").flags(check, "nothing held it");
+        history("b").flags(check, "is still being deleted");
     }
 }

@@ -5,7 +5,6 @@ pub(crate) mod c11b_one_believed_leader;
 pub(crate) mod c29_living_owners;
 pub(crate) mod c30_orphans_are_collected;
 pub(crate) mod c40_requests_settle;
-pub(crate) mod c41_queues_stay_short;
 pub(crate) mod c42_bounded_creations;
 pub(crate) mod c49_deletions_end;
 pub(crate) mod c66_overlooked_work;

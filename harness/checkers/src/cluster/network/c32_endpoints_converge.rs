@@ -416,17 +416,13 @@ mod tests {
     }
 
     #[test]
-    fn slices_that_are_late_or_wrong_are_flagged() {
+    fn slices_may_be_late_but_must_not_stay_wrong() {
         let mut late = builder();
         late.at(200);
         slice(&mut late, &[]);
         late.at(211);
         slice(&mut late, &[("10.1.0.2", true)]);
-        late.flags(
-            check,
-            "services/default/w: its EndpointSlices have {10.1.0.2} as ready, and its ready pods are {10.1.0.2}: \
-             converged only",
-        );
+        assert!(late.read(check).violations.is_empty());
         let mut wrong = builder();
         slice(&mut wrong, &[("10.1.0.2", true), ("10.1.0.3", true)]);
         wrong.flags(check, "its EndpointSlices have {10.1.0.2, 10.1.0.3} as ready");

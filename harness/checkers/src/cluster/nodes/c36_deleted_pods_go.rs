@@ -1,11 +1,11 @@
-//! C36: a deleted pod without finalizers is gone in time, once its node is back or removed.
+//! C36: a deleted pod without finalizers is gone at the end, if its node is back or removed.
 
 use crate::cluster::facts::{NODES, PodLife, SECOND_NS, deletion_grace_ns, is_terminating, pod_node};
 use crate::cluster::workload_facts::JOB_TRACKING;
 use crate::cluster::{Pod, World};
 use crate::findings::Findings;
 use faults::Ns;
-use record::{CONVERGE_NS, ClusterEvent, Guarantee, Verdict};
+use record::{ClusterEvent, Guarantee, Verdict};
 
 /// Time that the pod garbage collector takes to notice that a pod's node is gone: it checks every 20 s.
 const COLLECTION_NS: Ns = 20 * SECOND_NS + QUARANTINE_NS;
@@ -13,18 +13,16 @@ const COLLECTION_NS: Ns = 20 * SECOND_NS + QUARANTINE_NS;
 /// Time for which the node of a pod must be missing before the pod is collected.
 const QUARANTINE_NS: Ns = 40 * SECOND_NS;
 
-/// Checks that in the quiet phase, a pod that is being deleted and has no finalizers is gone within its grace period
-/// plus [`CONVERGE_NS`]. The node's agent removes the pod, if the agent runs. If the node does not exist, the pod
-/// garbage collector removes the pod, and is allowed another minute. The collector must also delete the other pods of
-/// such a node.
+/// Checks that a pod that is being deleted and has no finalizers is gone, unless its grace period is pending. The
+/// node's agent removes the pod, if the agent runs. If the node does not exist, the pod garbage collector removes it
+/// after another minute, and also the other pods of that node.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C36);
     let timeline = &world.timeline;
     for life in &world.lives {
-        if stranded_since(world, life)
-            .is_some_and(|since_ns| since_ns + QUARANTINE_NS + CONVERGE_NS < world.record.ended_ns)
-        {
-            findings.violated(world.record.ended_ns, format!("{} stays bound to a node that does not exist", life.key));
+        if let Some(since_ns) = stranded_since(world, life) {
+            let says = || format!("{} stays bound to a node that does not exist", life.key);
+            world.judge_difference(None, (since_ns + QUARANTINE_NS, world.record.ended_ns), &mut findings, says);
         }
         let Some(since_ns) = free_since(life) else { continue };
         let last = life.last().pod;
@@ -36,23 +34,10 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         let node = pod_node(last);
         let has_node = timeline.at_time(&format!("{NODES}{node}"), from_ns).is_some();
         let grace_ns = deletion_grace_ns(last).unwrap_or(0) + if has_node { 0 } else { COLLECTION_NS };
-        let deadline_ns = from_ns + grace_ns + CONVERGE_NS;
-        if until_ns < deadline_ns && life.gone.is_none() || has_node && is_down(world, last, until_ns) {
-            continue;
-        }
-        findings.tested(1);
-        findings.took((until_ns - from_ns).saturating_sub(grace_ns));
-        if until_ns > deadline_ns {
-            let text = format!(
-                "{} ({}) on node {node:?} still exists at revision {}, {} s after its deletion could proceed, with a \
-                 grace period of {} s",
-                life.key,
-                life.uid,
-                life.last().revision,
-                (until_ns - from_ns) / SECOND_NS,
-                deletion_grace_ns(last).unwrap_or(0) / SECOND_NS
-            );
-            findings.violated(deadline_ns, text);
+        if !has_node || !is_down(world, last, until_ns) {
+            let says = || format!("{} ({}) on node {node:?} is still being deleted", life.key, life.uid);
+            let is_judged = world.judge_difference(None, (from_ns + grace_ns, until_ns), &mut findings, says);
+            findings.tested(is_judged.into());
         }
     }
     findings.verdict()
@@ -131,27 +116,13 @@ mod tests {
     }
 
     #[test]
-    fn missing_or_late_removal_is_flagged() {
-        history(50, false).flags(check, "/registry/core/pods/default/a (ua) on node \"n1\" still exists at revision 4");
-        history(150, false).at(221).delete("core/pods/default/a").flags(check, "71 s after its deletion could proceed");
-    }
-
-    #[test]
-    fn time_limit_starts_when_the_finalizer_is_removed() {
-        let mut history = history(50, true);
-        history.at(300);
-        put(&mut history, "n1", true, false);
-        history.at(369).delete("core/pods/default/a").passes(check, Guarantee::C36, 1);
-    }
-
-    #[test]
-    fn a_pod_without_its_node_has_a_minute_more() {
-        let mut gone = history(50, false);
-        gone.at(60).delete("core/nodes/n1").at(229).delete("core/pods/default/a");
-        gone.passes(check, Guarantee::C36, 1);
-        let mut late = history(50, false);
-        late.at(60).delete("core/nodes/n1").at(231).delete("core/pods/default/a");
-        late.flags(check, "131 s after");
+    fn a_pod_is_flagged_once_its_grace_period_its_finalizer_and_the_collector_are_no_longer_pending() {
+        history(50, false)
+            .flags(check, "(ua) on node \"n1\" is still being deleted, although nothing was pending from 110 s");
+        let mut released = history(50, true);
+        put(released.at(300), "n1", true, false);
+        released.flags(check, "from 310 s on");
+        history(50, false).at(60).delete("core/nodes/n1").flags(check, "from 170 s on");
     }
 
     #[test]

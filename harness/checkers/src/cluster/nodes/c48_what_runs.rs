@@ -9,7 +9,8 @@ use crate::cluster::workload_facts::{BACKOFF_NS, has_foreign_finalizer, images_e
 use crate::cluster::{Pod, World};
 use crate::findings::Findings;
 use faults::Ns;
-use record::{CONVERGE_NS, Container, Guarantee, Verdict};
+use record::Assumption::Registry;
+use record::{Container, Guarantee, Verdict};
 use std::collections::BTreeMap;
 
 /// Time that the pod garbage collector takes to notice that a pod's node is gone: it checks every 20 s, and waits for
@@ -26,8 +27,7 @@ const FIRST_BACKOFF_NS: Ns = 10 * SECOND_NS;
 /// - A pod that is being deleted is gone after its grace period, unless it has a user's finalizer.
 /// - A container runs on the pod's own node, and never twice at the same time.
 ///
-/// None of the first three rules may be violated for longer than [`CONVERGE_NS`] without a fault on the pod's node or
-/// the control plane, both during the fault phase and after it. Each container and each deletion counts as a test.
+/// The first three rules are judged at the end. Each container and each deletion counts as a test.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C48);
     let lives = &world.lives;
@@ -52,7 +52,7 @@ fn leftover(world: &World<'_>, run: &Run<'_>, life: Option<&PodLife<'_>>, findin
     let said = || format!("container {name} ({id}) of pod {pod_uid} on {}", node_name(*node));
     let (over_ns, why) = match life {
         // The pod's creation may be observed up to one sample after the container's start.
-        None => (run.from_ns + world.sample_ns(), "which never existed".to_owned()),
+        None => (run.from_ns + world.sample_ns(), "a pod that never existed".to_owned()),
         Some(life) if world.may_be_undone(run.from_ns) && pod_node(life.last().pod) != node_name(*node) => {
             (run.from_ns, format!("{}, whose binding a restore undid", life.key))
         }
@@ -66,14 +66,8 @@ fn leftover(world: &World<'_>, run: &Run<'_>, life: Option<&PodLife<'_>>, findin
             (over.0, format!("{}, which {}", life.key, over.1))
         }
     };
-    let calm_ns = world.exclusions.longest_calm_ns(Some(*node), over_ns.max(run.from_ns), run.until_ns);
-    findings.took(calm_ns);
-    if calm_ns > CONVERGE_NS {
-        let (over_s, until_s) = (over_ns / SECOND_NS, run.until_ns / SECOND_NS);
-        let text =
-            format!("{} still ran at {until_s} s, although nothing of {why} should run from {over_s} s on", said());
-        findings.violated(run.until_ns, text);
-    }
+    let says = || format!("{} still runs for {why}", said());
+    world.judge_difference(Some(*node), (over_ns.max(run.from_ns), run.until_ns), findings, says);
 }
 
 /// Returns the time from which none of a pod's containers should run, and why. A later deletion can shorten the grace
@@ -130,21 +124,27 @@ fn missing(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
         {
             let able_ns = driver_available_ns(world, bound.pod).max(world.supplied_ns(bound.pod, until_ns));
             let able_ns = able_ns.max(world.has_disks_ns(Guarantee::C48, bound.pod, until_ns));
-            let calm_ns = world.exclusions.longest_calm_ns(Some(node), from_ns.max(able_ns), until_ns);
-            findings.took(calm_ns);
-            if calm_ns > CONVERGE_NS {
-                let (from_s, until_s) = (from_ns / SECOND_NS, until_ns / SECOND_NS);
-                let text = format!(
-                    "container {} of {} ({}) did not run on {} from {from_s} s to {until_s} s",
+            let due_ns = from_ns.max(able_ns).max(next_pull_ns(world, node, from_ns));
+            let says = || {
+                format!(
+                    "container {} of {} ({}) does not run on {}",
                     container.name,
                     life.key,
                     life.uid,
                     node_name(node)
-                );
-                findings.violated(until_ns, text);
-            }
+                )
+            };
+            world.judge_difference(Some(node), (due_ns, until_ns), findings, says);
         }
     }
+}
+
+/// Returns the time by which a container that has been absent since `from_ns` has tried to pull its image again, after
+/// the last outage of the registry. The backoff doubles, so it is hardly longer than the attempts so far.
+fn next_pull_ns(world: &World<'_>, node: u32, from_ns: Ns) -> Ns {
+    let outages = world.injections_on_node(node, from_ns, Ns::MAX).filter(|it| world.record.breaks(it, &[Registry]));
+    let last_ns = outages.map(|it| it.until_ns).max();
+    last_ns.map_or(0, |last_ns| last_ns + (last_ns - from_ns + FIRST_BACKOFF_NS).min(BACKOFF_NS))
 }
 
 /// Returns the periods within `(from_ns, until_ns)` in which a container should run but does not: it waits neither for
@@ -217,7 +217,7 @@ fn node_releases_ns(world: &World<'_>, life: &PodLife<'_>) -> Ns {
     })
 }
 
-/// Checks how long a pod was terminating after its grace period.
+/// Checks that a pod is not terminating after its grace period.
 fn terminating(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     // A later deletion can shorten the grace period.
     let ends = life.versions.iter().filter_map(|it| Some(it.at_ns + deletion_grace_ns(it.pod)?));
@@ -233,22 +233,9 @@ fn terminating(world: &World<'_>, life: &PodLife<'_>, findings: &mut Findings) {
     let from_ns = free.at_ns.max(due_ns) + extra_ns;
     let from_ns = from_ns.max(node_releases_ns(world, life));
     let until_ns = life.until_ns(world);
-    let calm_ns = world.exclusions.longest_calm_ns(
-        world.node_of(last.pod),
-        from_ns.max(driver_available_ns(world, last.pod)),
-        until_ns,
-    );
-    findings.took(calm_ns);
-    if calm_ns > CONVERGE_NS {
-        let text = format!(
-            "{} ({}) on node {node:?} was still terminating at {} s, although nothing held it from {} s on",
-            life.key,
-            life.uid,
-            until_ns / SECOND_NS,
-            from_ns / SECOND_NS
-        );
-        findings.violated(until_ns, text);
-    }
+    let says = || format!("{} ({}) on node {node:?} is still terminating", life.key, life.uid);
+    let due_ns = from_ns.max(driver_available_ns(world, last.pod));
+    world.judge_difference(world.node_of(last.pod), (due_ns, until_ns), findings, says);
 }
 
 #[cfg(test)]
@@ -290,7 +277,7 @@ mod tests {
         let mut history = running();
         history.at(200).delete(KEY);
         // 30 s are the default grace period.
-        history.flags(check, "still ran at 600 s, although nothing of /registry/core/pods/default/a, which was gone");
+        history.flags(check, "still runs for /registry/core/pods/default/a, which was gone");
         history.at(280).exits(0, "uid-a", "web", "c1", 0).passes(check, Guarantee::C48, 2);
     }
 
@@ -303,40 +290,35 @@ mod tests {
             history
         });
         put(shortened.at(210), DELETED, "Running");
-        shortened.flags(check, "which was being deleted should run from 240 s on");
-        forced.at(210).delete(KEY).flags(check, "which was gone should run from 240 s on");
+        shortened.flags(check, "which was being deleted, although nothing was pending from 240 s on");
+        forced.at(210).delete(KEY).flags(check, "which was gone, although nothing was pending from 240 s on");
     }
 
     #[test]
     fn container_of_an_unknown_pod_is_flagged() {
         let mut history = ClusterHistoryBuilder::new();
-        history.at(12).starts(0, "uid-b", "web", "c1").flags(check, "nothing of which never existed");
+        history.at(12).starts(0, "uid-b", "web", "c1").flags(check, "a pod that never existed");
     }
 
     #[test]
     fn a_pull_may_wait_for_the_backoff_that_an_outage_of_the_registry_has_caused() {
-        let history = |healed_s, started_s| {
+        let history = |healed_s| {
             let mut history = ClusterHistoryBuilder::new();
             put(history.at(10), "", "Pending");
             let fault = faults::ContainerFault::NoPulls;
             let action = faults::FaultAction::Containers { target: faults::Target::Node(0), fault };
             history.injects(Kind::ImagePull, action, 10, healed_s).nodes = vec![0];
-            history.at(started_s).starts(0, "uid-a", "web", "c1");
             history
         };
-        history(170, 320).passes(check, Guarantee::C48, 2);
-        history(170, 400).flags(check, "did not run on n1 from 10 s to 400 s");
-        history(70, 140).flags(check, "did not run on n1 from 10 s to 140 s");
+        history(300).passes(check, Guarantee::C48, 1);
+        history(170).flags(check, "does not run on n1, although nothing was pending from 340 s on");
     }
 
     #[test]
     fn missing_container_is_flagged_unless_its_node_is_always_faulty() {
         let mut history = ClusterHistoryBuilder::new();
         put(history.at(10), "", "Running");
-        history.flags(
-            check,
-            "container web of /registry/core/pods/default/a (uid-a) did not run on n1 from 10 s to 600 s",
-        );
+        history.flags(check, "container web of /registry/core/pods/default/a (uid-a) does not run on n1");
         history.inject(Kind::NodeLink, 50, 580).nodes = vec![0];
         history.passes(check, Guarantee::C48, 1);
     }
@@ -346,8 +328,7 @@ mod tests {
         let mut history = running();
         history.at(100).exits(0, "uid-a", "web", "c1", 1).at(165).starts(0, "uid-a", "web", "c2");
         history.passes(check, Guarantee::C48, 3);
-        history.at(300).exits(0, "uid-a", "web", "c2", 1).at(390).starts(0, "uid-a", "web", "c3");
-        history.flags(check, "did not run on n1 from 320 s to 390 s");
+        history.at(300).exits(0, "uid-a", "web", "c2", 1).flags(check, "nothing was pending from 320 s on");
     }
 
     #[test]
@@ -369,16 +350,11 @@ mod tests {
 
     #[test]
     fn a_pod_with_a_disk_is_judged_from_the_end_of_the_faults() {
-        let gone_at = |second| {
-            let mut history = ClusterHistoryBuilder::new();
-            let spec = r#""nodeName":"n1","volumes":[{"name":"v","persistentVolumeClaim":{"claimName":"c"}}]"#;
-            let text = pod("a", "uid-a", spec, "").replace(r#""uid":"uid-a""#, &format!(r#""uid":"uid-a"{DELETED}"#));
-            history.put("core/nodes/n1", r#"{"metadata":{"name":"n1"}}"#).volume(0, record::VolumeChange::Attached);
-            history.at(10).put(KEY, &text).at(second).delete(KEY);
-            history
-        };
-        gone_at(150).passes(check, Guarantee::C48, 1);
-        gone_at(170).flags(check, "was still terminating at 170 s");
+        let mut history = ClusterHistoryBuilder::new();
+        let spec = r#""nodeName":"n1","volumes":[{"name":"v","persistentVolumeClaim":{"claimName":"c"}}]"#;
+        let text = pod("a", "uid-a", spec, "").replace(r#""uid":"uid-a""#, &format!(r#""uid":"uid-a"{DELETED}"#));
+        history.put("core/nodes/n1", r#"{"metadata":{"name":"n1"}}"#).volume(0, record::VolumeChange::Attached);
+        history.at(10).put(KEY, &text).flags(check, "is still terminating, although nothing was pending from 100 s on");
     }
 
     #[test]
@@ -387,7 +363,7 @@ mod tests {
         history.put("core/nodes/n1", r#"{"metadata":{"name":"n1","uid":"uid-n"}}"#);
         put(history.at(200), DELETED, "Running");
         history.at(203).exits(0, "uid-a", "web", "c1", 0);
-        history.flags(check, "was still terminating at 600 s, although nothing held it from 205 s on");
+        history.flags(check, "is still terminating, although nothing was pending from 205 s on");
         let mut history = running();
         put(history.at(200), &format!(r#"{DELETED},"finalizers":["example.com/x"]"#), "Running");
         history.at(203).exits(0, "uid-a", "web", "c1", 0).passes(check, Guarantee::C48, 2);
@@ -401,7 +377,7 @@ mod tests {
         history.put("core/nodes/absent", r#"{"metadata":{}}"#).put(KEY, &text).passes(check, Guarantee::C48, 1);
         let given_up =
             r#"{"metadata":{},"spec":{"taints":[{"key":"node.kubernetes.io/out-of-service","effect":"NoExecute"}]}}"#;
-        history.at(200).put("core/nodes/absent", given_up).flags(check, "nothing held it from 200 s on");
-        history.at(300).delete("core/nodes/absent").flags(check, "nothing held it from 360 s on");
+        history.at(200).put("core/nodes/absent", given_up).flags(check, "nothing was pending from 200 s on");
+        history.at(300).delete("core/nodes/absent").flags(check, "nothing was pending from 360 s on");
     }
 }

@@ -1,22 +1,17 @@
 //! C51: a node becomes registered and ready if its agent runs, and unready if it does not. The pods of an unreachable
 //! node become unready.
 
-use crate::cluster::facts::{
-    DETECTION_NS, NODES, SECOND_NS, is_ready, node_condition, node_is_ready, node_name, pod_node,
-};
+use crate::cluster::facts::{DETECTION_NS, NODES, is_ready, node_condition, node_is_ready, node_name, pod_node};
 use crate::cluster::{Commit, Node, World};
 use crate::findings::Findings;
 use faults::Ns;
 use record::Assumption::Processes;
 use record::{CONVERGE_NS, ClusterEvent, Guarantee, Verdict};
 
-/// Checks each run of an agent, and each period between two runs:
-/// - While the agent runs, its node is not missing or unready for longer than [`CONVERGE_NS`] without a fault on the
-///   node or the control plane. An agent does not re-register a node that a user removes.
-/// - While it does not run, its node is not ready for longer than the detection time, plus [`CONVERGE_NS`] without a
-///   fault on the control plane.
-/// - While a node is unreachable, no pod on it stays ready for longer than that either. A new leader has to detect the
-///   loss again.
+/// Checks the state at the end, and each loss of readiness:
+/// - If the agent runs, its node is registered and ready. An agent does not re-register a node that a user removes.
+/// - If it does not run, its node is not ready, unless the detection is pending.
+/// - No pod on an unreachable node is ready. A new leader has to detect the loss again.
 /// - A ready node becomes unready only within [`CONVERGE_NS`] after a fault or a loss of power. Its agent must not
 ///   report it as unready because of a restart.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
@@ -32,18 +27,14 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             findings.tested(1);
             for (state, since_ns, over_ns) in states(history, from_ns, until_ns) {
                 let (of, extra_ns, wrong) = match (up, state) {
-                    (true, NodeState::Unready) => (Some(node), 0, "was unready although its agent ran"),
-                    (true, NodeState::Missing) => (Some(node), 0, "was not registered although its agent ran"),
-                    (false, NodeState::Ready) => (None, DETECTION_NS, "was ready although its agent did not run"),
+                    (true, NodeState::Unready) => (Some(node), 0, "is unready while its agent runs"),
+                    (true, NodeState::Missing) => (Some(node), 0, "is not registered while its agent runs"),
+                    (false, NodeState::Ready) => (None, DETECTION_NS, "is ready without its agent"),
                     (true, NodeState::Ready | NodeState::Removed)
                     | (false, NodeState::Unready | NodeState::Missing | NodeState::Removed) => continue,
                 };
-                let calm_ns = world.exclusions.longest_calm_ns(of, since_ns, over_ns).saturating_sub(extra_ns);
-                findings.took(calm_ns);
-                if calm_ns > CONVERGE_NS {
-                    let (since_s, over_s) = (since_ns / SECOND_NS, over_ns / SECOND_NS);
-                    findings.violated(over_ns, format!("{} {wrong}, from {since_s} s to {over_s} s", node_name(node)));
-                }
+                let says = || format!("{} {wrong}", node_name(node));
+                world.judge_difference(of, (since_ns + extra_ns, over_ns), &mut findings, says);
             }
         }
     }
@@ -92,15 +83,10 @@ fn ready_pods(world: &World<'_>, node: &str, (from_ns, until_ns): (Ns, Ns), find
         let unready_ns = after.iter().find(|it| !is_ready(it.pod)).map(|it| it.at_ns).or(life.gone.map(|gone| gone.0));
         let over_ns = unready_ns.map_or(until_ns, |at_ns| at_ns.min(until_ns));
         // While all nodes are down together, their pods stay ready.
-        let calm_ns =
-            (0..world.cluster.nodes).map(|other| world.exclusions.longest_calm_ns(Some(other), from_ns, over_ns));
-        if calm_ns.max().unwrap_or(0) > DETECTION_NS + CONVERGE_NS {
-            let (from_s, over_s) = (from_ns / SECOND_NS, over_ns / SECOND_NS);
-            findings.violated(
-                over_ns,
-                format!("{} was ready while {node} was silent, from {from_s} s to {over_s} s", life.key),
-            );
-        }
+        let period = (from_ns + DETECTION_NS, over_ns);
+        let calm_ns = |other: &u32| world.exclusions.longest_calm_ns(Some(*other), period.0, period.1);
+        let says = || format!("{} is ready while {node} is silent", life.key);
+        world.judge_difference((0..world.cluster.nodes).max_by_key(calm_ns), period, findings, says);
     }
 }
 
@@ -177,11 +163,11 @@ mod tests {
 
     #[test]
     fn a_node_that_does_not_follow_its_agent_is_flagged() {
-        history().at(200).put(NODE, &node(false)).flags(check, "n1 was unready although its agent ran, from 200 s");
+        history().at(200).put(NODE, &node(false)).flags(check, "n1 is unready while its agent runs");
         history()
             .at(200)
             .agent(0, false)
-            .flags(check, "n1 was ready although its agent did not run, from 200 s to 600 s");
+            .flags(check, "n1 is ready without its agent, although nothing was pending from 250 s on");
     }
 
     #[test]
@@ -189,7 +175,7 @@ mod tests {
         let mut history = history();
         history.at(100).delete(NODE).passes(check, Guarantee::C51, 1);
         history.at(300).agent(0, false).at(301).agent(0, true);
-        history.flags(check, "n1 was not registered although its agent ran, from 301 s to 600 s");
+        history.flags(check, "n1 is not registered while its agent runs");
     }
 
     #[test]
@@ -202,7 +188,7 @@ mod tests {
         };
         let mut history = history();
         history.object("core/pods", "p", None, pod("True")).at(200).agent(0, false).at(245).put(NODE, &node(false));
-        history.flags(check, "was ready while n1 was silent, from 245 s to 600 s");
+        history.flags(check, "is ready while n1 is silent");
         history.at(250).object("core/pods", "p", None, pod("False")).passes(check, Guarantee::C51, 2);
     }
 

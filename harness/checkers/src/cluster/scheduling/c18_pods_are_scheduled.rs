@@ -1,18 +1,15 @@
-//! C18: a pod that fits on a ready node is bound in time.
+//! C18: a pod that fits on a ready node is bound.
 
 use super::places::{NodeRequests, is_simple};
-use crate::cluster::facts::{PODS, SECOND_NS, is_active, pod_node};
+use crate::cluster::facts::{PODS, is_active, pod_node};
 use crate::cluster::{Commit, Pod, World};
 use crate::findings::Findings;
 use faults::Ns;
-use record::{CONVERGE_NS, Guarantee, Verdict};
+use record::{Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Checks that in the quiet phase, no pod waits for longer than [`CONVERGE_NS`] while it fits on a node all the time.
-///
-/// If the node is filled by other pods, is cordoned or becomes unready, the time restarts when the pod fits again. Pods
-/// whose scheduling depends on volumes or on the labels of namespaces are not checked. A pod that has waited for less
-/// than the limit at the end of the trial is not checked.
+/// Checks that no pod waits at the end although it has fitted on a node all the time. Pods whose scheduling depends on
+/// volumes or on the labels of namespaces are not checked.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C18);
     let mut places = NodeRequests::default();
@@ -26,10 +23,9 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         }
         let touched = places.apply(commit);
         if let (key, true) = (&*commit.key, commit.key.starts_with(PODS)) {
-            leaves(commit, &mut waiting, &mut findings);
+            leaves(world, commit, &mut waiting, &mut findings);
             if let Some(pod) = commit.pods().1.filter(|pod| waits(pod)) {
-                let known =
-                    waiting.entry(key).or_insert_with(|| Waiting { pod, fits: BTreeMap::new(), longest_ns: None });
+                let known = waiting.entry(key).or_insert_with(|| Waiting { pod, fits: BTreeMap::new() });
                 known.pod = pod;
                 if quiet {
                     known.update_fits(&places, &places.nodes().collect(), commit.at_ns);
@@ -55,8 +51,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             // Nothing changed in the quiet phase.
             pod.update_fits(&places, &places.nodes().collect(), world.quiet_ns.min(ended_ns));
         }
-        pod.end(ended_ns);
-        pod.judge(key, ended_ns, false, &mut findings);
+        pod.judge(world, key, ended_ns, &mut findings);
     }
     findings.verdict()
 }
@@ -69,8 +64,6 @@ fn waits(pod: &Pod) -> bool {
 struct Waiting<'a> {
     pod: &'a Pod,
     fits: BTreeMap<&'a str, Ns>,
-    /// Longest time for which it fitted on a node without being bound, with the start of this time and the node.
-    longest_ns: Option<(Ns, Ns, &'a str)>,
 }
 
 impl<'a> Waiting<'a> {
@@ -79,57 +72,36 @@ impl<'a> Waiting<'a> {
         for name in nodes {
             if places.fits(self.pod, name) {
                 self.fits.entry(name).or_insert(at_ns);
-            } else if let Some(since_ns) = self.fits.remove(name) {
-                self.fitted(name, since_ns, at_ns);
+            } else {
+                self.fits.remove(name);
             }
         }
     }
 
-    fn fitted(&mut self, name: &'a str, since_ns: Ns, at_ns: Ns) {
-        let time = (at_ns.saturating_sub(since_ns), since_ns, name);
-        if self.longest_ns.is_none_or(|longest| longest.0 < time.0) {
-            self.longest_ns = Some(time);
-        }
-    }
-
-    /// Records that the pod stops waiting.
-    fn end(&mut self, at_ns: Ns) {
-        for (name, since_ns) in std::mem::take(&mut self.fits) {
-            self.fitted(name, since_ns, at_ns);
-        }
-    }
-
-    fn judge(&self, key: &str, at_ns: Ns, bound: bool, findings: &mut Findings) {
-        let Some((longest_ns, since_ns, node)) = self.longest_ns else { return };
-        if !bound && longest_ns <= CONVERGE_NS {
-            return;
-        }
-        findings.tested(1);
-        findings.took(longest_ns);
-        if longest_ns > CONVERGE_NS {
-            let (from, waited) = (since_ns / SECOND_NS, longest_ns / SECOND_NS);
-            let state = if bound { "bound only" } else { "not bound" };
-            let text = format!(
-                "{key} ({}) was {state} at {} s, although it fit on {node} for {waited} s from {from} s on",
-                self.pod.uid(),
-                at_ns / SECOND_NS
-            );
-            findings.violated(since_ns + CONVERGE_NS, text);
-        }
+    fn judge(&self, world: &World<'_>, key: &str, until_ns: Ns, findings: &mut Findings) {
+        let Some((node, since_ns)) = self.fits.iter().min_by_key(|(_, since_ns)| **since_ns) else { return };
+        let says = || format!("{key} ({}) fits on {node}, but is not bound", self.pod.uid());
+        let is_judged = world.judge_difference(None, (*since_ns, until_ns), findings, says);
+        findings.tested(is_judged.into());
     }
 }
 
 /// Checks and removes the pod if it stops waiting: it was bound, is being deleted, or was replaced by another pod.
-fn leaves<'a>(commit: &'a Commit, waiting: &mut BTreeMap<&'a str, Waiting<'a>>, findings: &mut Findings) {
+fn leaves<'a>(
+    world: &World<'_>,
+    commit: &'a Commit,
+    waiting: &mut BTreeMap<&'a str, Waiting<'a>>,
+    findings: &mut Findings,
+) {
     let (old, new) = commit.pods();
     let Some(old) = old else { return };
     let same = new.filter(|new| new.uid() == old.uid());
     if same.is_some_and(waits) {
         return;
     }
-    let Some(mut pod) = waiting.remove(&*commit.key) else { return };
-    pod.end(commit.at_ns);
-    pod.judge(&commit.key, commit.at_ns, same.is_some_and(|pod| !pod_node(pod).is_empty()), findings);
+    if let Some(pod) = waiting.remove(&*commit.key).filter(|_| same.is_some_and(|pod| !pod_node(pod).is_empty())) {
+        pod.judge(world, &commit.key, commit.at_ns.min(world.record.ended_ns - 1), findings);
+    }
 }
 
 #[cfg(test)]
@@ -212,33 +184,15 @@ mod tests {
     fn a_pod_that_stays_unbound_is_flagged() {
         let mut history = history();
         pod(&mut history, "a", r#""nodeSelector":{"disk":"n1"},"tolerations":[{"operator":"Exists"}],"#);
-        history
-            .flags(check, "pods/default/a (u-a) was not bound at 600 s, although it fit on n1 for 500 s from 100 s on");
+        history.flags(check, "(u-a) fits on n1, but is not bound, although nothing was pending from 100 s on");
     }
 
     #[test]
-    fn a_pod_that_is_bound_late_is_flagged() {
-        let mut history = history();
-        history.at(200);
-        pod(&mut history, "a", "");
-        history.at(262);
-        pod(&mut history, "a", ON_N1);
-        history.flags(check, "was bound only at 262 s, although it fit on n1 for 62 s from 200 s on");
-    }
-
-    #[test]
-    fn time_limit_restarts_when_other_pods_take_the_capacity() {
+    fn a_pod_is_not_expected_while_other_pods_take_the_capacity() {
         let mut history = history();
         pod(&mut history, "a", "");
-        history.at(150);
-        pod(&mut history, "b", ON_N1);
-        history.at(160).delete("core/pods/default/b").at(215);
-        pod(&mut history, "a", ON_N1);
-        history.passes(check, Guarantee::C18, 1);
-        let mut late = super::tests::history();
-        pod(&mut late, "a", "");
-        late.at(165);
-        pod(&mut late, "b", ON_N1);
-        late.flags(check, "from 100 s on");
+        pod(history.at(200), "b", ON_N1);
+        history.passes(check, Guarantee::C18, 0);
+        history.at(300).delete("core/pods/default/b").flags(check, "from 300 s on");
     }
 }

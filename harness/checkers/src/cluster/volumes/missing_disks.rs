@@ -52,7 +52,7 @@ mod tests {
             history
         };
         waits_for("v").passes(check, Guarantee::C48, 1);
-        waits_for("another").flags(check, "did not run");
-        waits_for("v").at(50).data(DataChange::Returned).flags(check, "did not run");
+        waits_for("another").flags(check, "does not run");
+        waits_for("v").at(50).data(DataChange::Returned).flags(check, "does not run");
     }
 }

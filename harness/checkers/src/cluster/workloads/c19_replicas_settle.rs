@@ -1,5 +1,5 @@
-//! C19: a ReplicaSet or Deployment converges to its desired number of ready pods, and keeps them. It never creates more
-//! than the largest number desired since the version that its controller has read.
+//! C19: a ReplicaSet or Deployment converges to its desired number of ready pods. It never creates more than the
+//! largest number desired since the version that its controller has read.
 
 use crate::cluster::facts::controller_uid;
 use crate::cluster::workload_facts::{
@@ -12,7 +12,6 @@ use faults::Ns;
 use record::{Guarantee, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Checks both parts of C19. Only the convergence to ready pods has a time bound.
 pub(crate) fn check(world: &World<'_>) -> Verdict {
     let mut findings = Findings::of(Guarantee::C19);
     overshoot(world, &mut findings);
@@ -123,14 +122,11 @@ impl<'a> Owner<'a> {
     }
 }
 
-/// Checks, for each ReplicaSet and Deployment that exists at the end of the trial, the time until it has as many active
-/// pods as it wants, all ready, and keeps them until the end. The time counts from the start of the quiet phase, or
-/// from the last change of its size if that is later. Pods are counted as stored, not as in any status.
+/// Checks that each ReplicaSet and Deployment has as many active pods as it wants at the end of the trial, all ready.
+/// Pods are counted as stored, not as in any status. Paused Deployments and templates that cannot run are skipped.
 ///
-/// For a Deployment, the time restarts with each step of its rollout, because C21 limits the time of the whole rollout.
-/// Paused Deployments and templates that cannot run are skipped. A pod whose container waits for its restart after a
-/// crash may stay unready until the longest backoff in the quiet phase is over. So may a pod for as long as it fits on
-/// no node (see C18). The time also restarts when a cloud removes a pod's node.
+/// Work is pending after a change of the size or a step of a rollout, while a crashed container waits for its restart,
+/// while a pod fits on no node (see C18), and when a cloud removes a pod's node.
 fn settle(world: &World<'_>, findings: &mut Findings) {
     let deployments = deployments_of_sets(world);
     let mut owners: BTreeMap<&str, Owner<'_>> = BTreeMap::new();
@@ -307,36 +303,30 @@ mod tests {
     }
 
     #[test]
-    fn pods_that_are_ready_in_time_pass() {
-        ready_at(160, "").passes(check, Guarantee::C19, 3);
+    fn pods_that_are_ready_at_the_end_pass() {
+        ready_at(400, "").passes(check, Guarantee::C19, 3);
     }
 
     #[test]
-    fn unavoidable_delays_are_excused() {
+    fn an_unready_pod_is_flagged_unless_something_is_pending_for_it() {
+        let is_flagged = |status: &str, ended_s| {
+            let mut history = ready_at(110, "");
+            pod(&mut history, "a", status);
+            history.record.ended_ns = crate::history_builder::seconds(ended_s);
+            !history.read(check).violations.is_empty()
+        };
         let backing_off = r#""containerStatuses":[{"name":"web","image":"i","imageID":"i","ready":false,"restartCount":1,"state":{"waiting":{"reason":"CrashLoopBackOff"}}}]"#;
-        ready_at(399, backing_off).passes(check, Guarantee::C19, 3);
-        ready_at(461, backing_off).flags(check, "wants 1 ready pods");
         let unplaced = r#""conditions":[{"type":"PodScheduled","status":"False","reason":"Unschedulable"}]"#;
-        ready_at(500, unplaced).passes(check, Guarantee::C19, 3);
+        let cases = [("", 200), (backing_off, 460), (backing_off, 461), (unplaced, 600)];
+        assert_eq!(cases.map(|(status, ended_s)| is_flagged(status, ended_s)), [true, false, true, false]);
     }
 
     #[test]
-    fn pods_that_are_late_too_few_or_not_steady_are_flagged() {
-        ready_at(161, "")
-            .flags(check, "deployments/default/d wants 1 ready pods, but at the end has 1, 1 of them ready");
-        let mut steady = ready_at(110, "");
-        steady.at(300);
-        pod(&mut steady, "a", "");
-        steady.at(301);
-        pod(&mut steady, "a", READY);
-        steady.flags(check, "replicasets/default/r wants 1 ready pods");
+    fn missing_pods_are_flagged() {
         let mut few = ready_at(110, "");
         few.at(200);
         deployment(&mut few, 2, "hollow/web:1", false);
-        few.flags(
-            check,
-            "deployments/default/d wants 2 ready pods, but at the end has 1, 1 of them ready: not converged by",
-        );
+        few.flags(check, "deployments/default/d wants 2 ready pods, but at the end has 1, 1 of them ready");
     }
 
     #[test]

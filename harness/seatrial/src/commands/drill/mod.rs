@@ -124,6 +124,7 @@ fn prepare(arguments: &Arguments) -> anyhow::Result<Suite> {
         strict: arguments.strict,
         is_scenario: false,
         functions: None,
+        assumed: None,
     };
     let mut snapshot = match arguments.filename.as_slice() {
         [] => Snapshot::take(|what| kubectl::get(arguments, what))?,

@@ -104,7 +104,7 @@ impl Results for Night {
             scenarios: scenarios.collect(),
             scripts: self.scripts.clone(),
             mutants: self.mutants.clone().map(|rows| (MutationSummary::of(&rows), rows)),
-            exit: self.exit(interrupted),
+            exit: campaign.exit(self.exit(interrupted)),
             interrupted,
             unjudged: self.unjudged.iter().map(|it| format!("seed {} of {}", it.seed, it.scenario)).collect(),
             summary: self.summary(),

@@ -22,7 +22,7 @@ use trials::{cost, trial};
 /// Size of the seed range of one nightly run: more seeds than it can try.
 pub const SEEDS_PER_NIGHT: u64 = 1 << 20;
 
-/// Share of the CPU time that earlier failures may be expected to take. New seeds find more.
+/// Share of the CPU time that earlier failures may take. New seeds find more.
 const REPEATS_SHARE: f64 = 0.1;
 
 /// The index of a scenario, and a seed.
@@ -46,6 +46,9 @@ pub struct NightTrials {
     pub known_scripts: Vec<u64>,
     pub retried: Retried,
     time: Duration,
+    /// The time after which no built-in regression starts, counted from `began`. A busy machine exceeds any estimate.
+    repeats_time: Duration,
+    began: Instant,
     alarms: Alarms,
 }
 
@@ -136,6 +139,8 @@ impl NightTrials {
             known_scripts,
             retried,
             time: Duration::ZERO,
+            repeats_time: whole.mul_f64(REPEATS_SHARE),
+            began: Instant::now(),
             alarms: Alarms::default(),
         })
     }
@@ -160,15 +165,18 @@ impl NightTrials {
         if !self.left_out.is_empty() {
             runner.output.line(&format!("these do not fit into a tenth of the time: {}", self.left_out.join(", ")));
         }
-        self.time = time;
+        (self.time, self.began) = (time, Instant::now());
         let known = std::mem::take(&mut self.known);
         runner.run_with(self, known).map(drop)
     }
 
     /// Adds the results to those of the nightly run.
     pub fn add_to(self, night: &mut Night, campaign: &Campaign) {
-        for (scenario, share) in self.scenarios.iter().zip(self.shares.take()) {
-            night.add(scenario.trials(campaign), share.spent_ns);
+        for (position, (scenario, share)) in self.scenarios.iter().zip(self.shares.take()).enumerate() {
+            let is_retried = self.retried.0.iter().any(|(name, _)| *name == scenario.config.scenario);
+            if position < self.fresh || is_retried || share.finished > 0 {
+                night.add(scenario.trials(campaign), share.spent_ns);
+            }
         }
         night.alarms.merge(self.alarms);
         let is_judged = |scenario: &String| {
@@ -192,6 +200,10 @@ impl Suite for NightTrials {
     }
 
     fn job(&mut self, &(position, seed): &Case) -> Option<Job> {
+        let is_retried = self.retried.0.contains(&(self.scenarios[position].config.scenario.clone(), seed));
+        if position >= self.fresh && !is_retried && self.began.elapsed() > self.repeats_time {
+            return None;
+        }
         self.running.insert((position, seed), Instant::now());
         self.shares.borrow_mut()[position].running += 1;
         self.scenarios[position].job(&seed)

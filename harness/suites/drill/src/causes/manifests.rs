@@ -37,13 +37,8 @@ pub(crate) fn of_manifests(model: &Model, drill: Drill) -> Vec<Defect> {
                 "any number of its pods may be lost; add its PodDisruptionBudget, or set min_ready in [[expect]]";
             add(index, Violation::Suspect, Weakness::NoMinimum, text.to_owned());
         }
-        if let Some(image) = invalid_image(workload) {
-            add(
-                index,
-                Violation::CannotStart,
-                Weakness::InvalidImage,
-                format!("{image:?} is not the name of an image"),
-            );
+        if let Some(text) = invalid_image(workload) {
+            add(index, Violation::CannotStart, Weakness::InvalidImage, text);
         }
     }
     defects.extend((0..model.workloads.len()).filter_map(|it| of_autoscaled_data(model, it)));
@@ -104,11 +99,13 @@ fn of_autoscaled_data(model: &Model, index: usize) -> Option<Defect> {
     deletes.then(|| of_workload(index, Violation::DataLost, Weakness::Claim, text).of(subject.clone(), "", site))
 }
 
-/// Returns an image with characters that no name has, such as those of a template that was not rendered.
-fn invalid_image(workload: &Workload) -> Option<&str> {
+/// Describes an image with characters that no name has, such as those of a template that was not rendered.
+pub(super) fn invalid_image(workload: &Workload) -> Option<String> {
     let containers = workload.pod.init_containers.iter().flatten().chain(&workload.pod.containers);
-    let mut images = containers.filter_map(|it| it.image.as_deref());
-    images.find(|image| image.ends_with(':') || image.chars().any(|it| !it.is_alphanumeric() && !"._-:/@".contains(it)))
+    let is_invalid =
+        |image: &&str| image.ends_with(':') || image.chars().any(|it| !it.is_alphanumeric() && !"._-:/@".contains(it));
+    let image = containers.filter_map(|it| it.image.as_deref()).find(is_invalid)?;
+    Some(format!("{image:?} is not the name of an image"))
 }
 
 fn removed_address(model: &Model, old: &Service) -> Option<String> {

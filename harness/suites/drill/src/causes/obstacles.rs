@@ -103,6 +103,9 @@ impl Evidence<'_> {
 
     fn obstacle(&self, index: usize) -> Cause {
         let workload = &self.state.model.workloads[index];
+        if let Some(text) = manifests::invalid_image(workload) {
+            return Cause { workload: index, weakness: Weakness::InvalidImage, text };
+        }
         // The manifests tell why an object is absent, and the cluster only that it is.
         let is_own = |it: &&Mistake| {
             (it.weakness, it.violation, &it.subject) == (Weakness::Hook, Violation::CannotStart, &workload.subject)
@@ -111,7 +114,9 @@ impl Evidence<'_> {
         let waiting = self.state.replicas().filter(|it| it.workload == index && !it.counts);
         let found = waiting.filter_map(|replica| self.of_pod(workload, replica)).min();
         let (weakness, text) = found.unwrap_or_else(|| self.of_missing_pods(workload));
-        if let Some(mistake) = mistake.filter(|_| matches!(weakness, Weakness::Admission | Weakness::Volume)) {
+        if let Some(mistake) =
+            mistake.filter(|_| matches!(weakness, Weakness::Admission | Weakness::Volume | Weakness::Other))
+        {
             let text = format!("pods of {} cannot start, since {}", workload.subject.name, mistake.text);
             return Cause { workload: index, weakness: Weakness::Hook, text };
         }
@@ -153,10 +158,20 @@ impl Evidence<'_> {
             (Weakness::OrderedRollback, text)
         } else if let Some(text) = undeclared_probe_port(&workload.at(replica.version).pod) {
             (Weakness::ProbePort, text)
+        } else if let Some(service) = self.state.traffic.missed_need(pod.uid()) {
+            (
+                Weakness::Other,
+                format!(
+                    "{name} is not ready, because it does not reach {}",
+                    self.state.model.services[service].subject
+                ),
+            )
         } else if pod::restarts(pod) != (0, 0) && workload.is_passing() {
             (Weakness::Hook, format!("{name} has the restartPolicy Always, so Helm waits for its end in vain"))
-        } else if pod::restarts(pod) != (0, 0) && self.state.model.application.runs_code {
-            (Weakness::Other, format!("{name} has restarted, and is not ready"))
+        } else if pod::restarts(pod) != (0, 0)
+            && (self.state.model.application.runs_code || self.state.traffic.has_served(pod.uid()))
+        {
+            (Weakness::Other, format!("{name} has restarted, and is not ready{}", self.last_warning(pod)))
         } else if pod::restarts(pod) != (0, 0) {
             let seconds = workload.timing.start_seconds;
             (
@@ -166,6 +181,13 @@ impl Evidence<'_> {
         } else {
             self.of_waiting_pod(pod, &name)
         })
+    }
+
+    /// Returns the last warning about a pod in parentheses, after a space, or nothing.
+    fn last_warning(&self, pod: &Pod) -> String {
+        let mut own = self.warnings.iter().filter(|it| it.involved_object.uid.as_deref() == Some(pod.uid()));
+        let message = own.rfind(|it| it.reason.as_deref() != Some("BackOff")).and_then(|it| it.message.as_deref());
+        message.map(|it| format!(" ({})", clause(it))).unwrap_or_default()
     }
 
     fn of_waiting_pod(&self, pod: &Pod, name: &str) -> (Weakness, String) {

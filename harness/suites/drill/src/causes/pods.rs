@@ -56,7 +56,8 @@ fn condition(state: &State, replica: &Replica) -> &'static str {
         node if traffic.down.contains(node) => "had a node that was down or cut off",
         _ if !pod::is_active(&replica.pod) => "had been deleted or evicted",
         _ if traffic.hung.contains(uid) => "hung",
-        _ if traffic.serves(uid) => "ran, but not as ready",
+        _ if traffic.missed_need(uid).is_some() => "did not reach a Service that they need",
+        _ if traffic.serves(uid) => "ran, but did not pass their readiness probe",
         _ if traffic.has_stopped(uid) => "had a stopped container",
         _ => STARTING,
     }

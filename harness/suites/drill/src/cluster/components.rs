@@ -4,7 +4,7 @@ use super::volumes;
 use crate::application::Machine;
 use crate::hooks;
 use crate::observer::Observer;
-use crate::workload::containers::parse_image;
+use crate::workload::containers::{READINESS, REPLICA_VARIABLE, parse_replica};
 use crate::workload::{Kind, Model};
 use api::apps::v1::StatefulSet;
 use api::core::v1::Pod;
@@ -16,6 +16,9 @@ use kubelet::{AgentConfig, Capacity};
 use rt::lock;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+/// The user of all images. It is not root, so that `runAsNonRoot` holds.
+const IMAGE_USER: i64 = 65_534;
 
 /// Prefixes of the names of controllers that cannot affect the pods or their requests.
 const UNUSED_CONTROLLERS: [&str; 12] = [
@@ -138,10 +141,11 @@ pub(crate) struct Images {
 
 impl Programs for Images {
     fn program(&self, container: &ContainerSpec) -> Program {
-        let Some((index, version)) = parse_image(&container.image) else { return self.others.program(container) };
+        let Some(replica) = container.env.get(REPLICA_VARIABLE) else { return self.others.program(container) };
         if container.is_initial {
             return Program::job(Duration::ZERO, 0);
         }
+        let Some((index, version)) = parse_replica(replica) else { return Program::job(hooks::RUN_TIME, 0) };
         let workload = self.model.workloads[index].at(version);
         let mut containers = api::pod::long_running_containers(&workload.pod);
         let follows_main = containers.any(|it| it.name == container.name && workload.follows_main(it));
@@ -174,6 +178,15 @@ impl Programs for Images {
     }
 
     fn exists(&self, image: &str) -> bool {
-        parse_image(image).is_some() || self.others.exists(image)
+        self.others.exists(image)
+    }
+
+    fn user(&self) -> Option<i64> {
+        Some(IMAGE_USER)
+    }
+
+    fn passes(&self, container: &ContainerSpec, command: &[String]) -> bool {
+        command.first().is_none_or(|it| it != READINESS)
+            || lock(&self.observer).traffic.missed_need(&container.pod_uid).is_none()
     }
 }

@@ -148,7 +148,7 @@ impl Admin {
     pub(crate) async fn apply(&self, old: &[Manifest], new: &[Manifest]) -> Vec<Defect> {
         let mut refusals = Vec::new();
         let by_path: BTreeMap<_, _> = old.iter().map(|it| (it.path(), it)).collect();
-        for manifest in new.iter().filter(|it| it.kind() != "Job") {
+        for manifest in new.iter().filter(|it| it.kind() != "Job" || self.model.is_scenario) {
             let result = match by_path.get(&manifest.path()) {
                 Some(before) => self.update(before, manifest).await,
                 None => self.create(manifest).await,

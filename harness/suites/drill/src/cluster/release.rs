@@ -3,7 +3,7 @@
 use super::webhooks;
 use crate::application::{Manifest, type_of};
 use crate::hooks::Hook;
-use crate::workload::containers::{Version, hollow_object};
+use crate::workload::containers::{Version, hollow_job, hollow_object};
 use crate::workload::{Kind, Model};
 use api::schema::{self, Field, Type};
 use serde_json::{Map, Value, json};
@@ -63,16 +63,12 @@ fn render_object(model: &Model, manifest: &Manifest, version: Version) -> Option
             return Some(json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec}));
         }
         (None, "Job" | "CronJob") if model.application.runs_code => {}
+        (None, "Job" | "CronJob") if model.is_scenario => return Some(hollow_job(model, manifest)),
         (_, "Job" | "CronJob") => return None,
         (Some((index, workload)), _) => {
             let is_changed = workload.is_removed || workload.manifest.template() != manifest.template();
             let is_own_version = if version == Version::Previous { is_changed } else { workload.rolls() };
             return Some(hollow_object(model, manifest, index, if is_own_version { version } else { Version::First }));
-        }
-        // Without a value of its metric, an autoscaler only keeps the size within its range.
-        (None, "HorizontalPodAutoscaler") => {
-            let external = json!({"metric": {"name": "load"}, "target": {"type": "Value", "value": "1"}});
-            object["spec"]["metrics"] = json!([{"type": "External", "external": external}]);
         }
         (None, kind) if webhooks::is_configuration(kind) => webhooks::redirect(&mut object, model),
         (None, _) => {}

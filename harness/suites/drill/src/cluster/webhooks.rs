@@ -3,10 +3,11 @@
 //! The API server matches rules and selectors, and applies the `failurePolicy`. Its calls go to one server, which
 //! allows every request while the webhook's Service has a ready pod, and fails otherwise.
 
+use crate::application::REPLICA;
 use crate::input::WEBHOOK_PORT;
 use crate::observer::Observer;
 use crate::workload::Model;
-use crate::workload::containers::parse_image;
+use crate::workload::containers::parse_replica;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
@@ -21,6 +22,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const HOST: &str = "webhooks";
+/// The place of the Service in the URL of a webhook that has none.
+const DEAD: &str = "dead";
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 1, 0, 1);
 /// The same as the API server's own.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -30,7 +33,8 @@ pub(super) fn is_configuration(kind: &str) -> bool {
     crate::input::WEBHOOKS.contains(&kind)
 }
 
-/// Points the webhooks of a configuration at the stand-in. Drops those whose Service selects no workload.
+/// Points the webhooks of a configuration at the stand-in. One whose Service selects no workload is dropped if
+/// the application is installed with it, since an operator may serve it, and is dead otherwise.
 pub(super) fn redirect(configuration: &mut Value, model: &Model) {
     let Some(webhooks) = configuration.get_mut("webhooks").and_then(Value::as_array_mut) else { return };
     webhooks.retain_mut(|webhook| {
@@ -38,12 +42,27 @@ pub(super) fn redirect(configuration: &mut Value, model: &Model) {
         let found = model.services.iter().position(|it| {
             wanted["namespace"] == it.subject.namespace && wanted["name"] == it.subject.name && !it.workloads.is_empty()
         });
-        let Some(service) = found else { return false };
+        let installed = model.application.objects.iter().chain(&model.application.previous);
+        let mut installed = installed.filter_map(|it| it.object["webhooks"].as_array()).flatten();
+        if found.is_none() && installed.any(|it| it["clientConfig"]["service"] == *wanted) {
+            return false;
+        }
+        let service = found.map_or(DEAD.to_owned(), |it| it.to_string());
         let port = wanted["port"].as_u64().unwrap_or(WEBHOOK_PORT);
         let blocking = webhook["name"].as_str().filter(|_| webhook["failurePolicy"] != "Ignore").unwrap_or_default();
         webhook["clientConfig"] = json!({"url": format!("https://{HOST}/{service}/{port}/{blocking}")});
         true
     });
+}
+
+/// Returns the name of a redirected webhook that blocks every request, if a configuration has one.
+pub(crate) fn blocking<'a>(configuration: &'a Value, observer: &Observer) -> Option<&'a str> {
+    let webhooks = configuration["webhooks"].as_array().into_iter().flatten();
+    webhooks.filter_map(|it| it["clientConfig"]["url"].as_str()).find_map(|url| {
+        let [name, _port, service, ..] = Vec::from_iter(url.rsplit('/'))[..] else { return None };
+        let is_served = service.parse().is_ok_and(|it| !observer.traffic.working_endpoints(it).is_empty());
+        (!is_served && !name.is_empty()).then_some(name)
+    })
 }
 
 /// Starts the stand-in on a host of its own.
@@ -85,9 +104,9 @@ async fn review(observer: &Mutex<Observer>, request: Request<Incoming>) -> Optio
     let blocking = segments.next();
     let mut observer = lock(observer);
     let request = &review["request"];
-    let image =
-        request["object"]["spec"]["containers"][0]["image"].as_str().filter(|_| request["operation"] == "CREATE");
-    if let Some(((workload, _), webhook)) = image.and_then(parse_image).zip(blocking)
+    let replica =
+        request["object"]["metadata"]["annotations"][REPLICA].as_str().filter(|_| request["operation"] == "CREATE");
+    if let Some(((workload, _), webhook)) = replica.and_then(parse_replica).zip(blocking)
         && observer.model.services[service].workloads == [workload]
     {
         observer.self_admitted.insert(workload, webhook.to_owned());

@@ -1,12 +1,9 @@
 //! Checks the manifests of an application whose containers are the functions of a test.
 
-use super::{InputError, OF_CODE, items, text};
+use super::redact::VOLUMES;
+use super::{CONFIGURATION, InputError, RIGHTS, items, text};
 use crate::application::Manifest;
 use serde_json::Value;
-
-/// The sources of volumes that simulated nodes have.
-const VOLUMES: [&str; 7] =
-    ["configMap", "downwardAPI", "emptyDir", "ephemeral", "persistentVolumeClaim", "projected", "secret"];
 
 /// Returns the name of the function for an image: the last part of its name with its tag, or else without.
 pub fn function_of<'a>(image: &str, functions: impl Iterator<Item = &'a str> + Clone) -> Option<&'a str> {
@@ -21,7 +18,10 @@ fn last_part(image: &str) -> &str {
 
 /// Returns whether an object stays as it is written, because code may depend on all of it.
 pub(super) fn is_kept(manifest: &Manifest) -> bool {
-    OF_CODE.contains(&manifest.kind()) || manifest.kind() == "ServiceAccount" || !manifest.pod_spec().is_null()
+    CONFIGURATION.contains(&manifest.kind())
+        || RIGHTS.contains(&manifest.kind())
+        || manifest.kind() == "ServiceAccount"
+        || !manifest.pod_spec().is_null()
 }
 
 /// Refuses a pod with an image that has no function, or with a setting that simulated containers lack.

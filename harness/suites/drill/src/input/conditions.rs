@@ -8,20 +8,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The fields that users often read, and that the input of a trial drops or replaces.
-const REDACTED: [&str; 11] = [
-    "annotations",
-    "args",
-    "command",
-    "env",
-    "envFrom",
-    "imagePullSecrets",
-    "lifecycle",
-    "livenessProbe",
-    "readinessProbe",
-    "startupProbe",
-    "volumes",
-];
+/// The fields that users often read, and that the input of a trial masks or replaces.
+const REDACTED: [&str; 8] =
+    ["annotations", "args", "command", "env", "lifecycle", "livenessProbe", "readinessProbe", "startupProbe"];
 
 /// An expression that must be true of an object.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -40,6 +40,7 @@ pub use scenario::{ReadFiles, read_scenario};
 pub(crate) use conditions::Condition;
 pub(crate) use custom::{DEPLOYMENT_HASH_LABEL, ROLLOUT_HASH_LABEL, rename_label_key};
 pub(crate) use scenario::{Input, Operation};
+pub(crate) use stand_ins::missing_configuration;
 
 use crate::application::{Application, Manifest, Mistake, Placed};
 use crate::hooks;
@@ -85,8 +86,11 @@ const FOLLOWING: [&str; 3] = ["Job", "CronJob", "HorizontalPodAutoscaler"];
 /// The kinds that only scenarios create, since only their requests travel through the network. Drills check [`ways`].
 const OF_REQUESTS: [&str; 2] = ["NetworkPolicy", "Ingress"];
 
-/// The kinds that are created only if code runs, since only code reads them.
-const OF_CODE: [&str; 6] = ["ConfigMap", "Secret", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"];
+/// The kinds whose values only code reads.
+const CONFIGURATION: [&str; 2] = ["ConfigMap", "Secret"];
+
+/// The kinds that only scenarios create, since only their steps and their code can depend on them.
+const RIGHTS: [&str; 4] = ["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"];
 
 /// Webhooks are created last, since they could refuse the pods that serve them.
 pub(crate) const WEBHOOKS: [&str; 2] = ["MutatingWebhookConfiguration", "ValidatingWebhookConfiguration"];
@@ -127,6 +131,9 @@ pub struct Options {
     pub is_scenario: bool,
     /// The images for which a test has functions. `None` if no code runs.
     pub functions: Option<Vec<String>>,
+    /// Set for the objects after a step: the kind, namespace and name of all that the installation assumed to exist.
+    /// No other configuration, and no other Service of a webhook, is assumed then.
+    pub assumed: Option<BTreeSet<[String; 3]>>,
 }
 
 impl Options {
@@ -194,7 +201,8 @@ pub struct Snapshot {
     is_saved: bool,
     /// The rendering before an upgrade.
     previous: Option<Box<Self>>,
-    /// The hashes of pod templates before redaction. They are never saved, since they could reveal a short password.
+    /// The hashes of pod templates and of configuration before redaction. They are never saved, since they could reveal
+    /// a short password.
     template_hashes: BTreeMap<Key, u64>,
 }
 
@@ -217,7 +225,7 @@ impl Snapshot {
         if !has_workload(&previous.objects) {
             return Err(InputError("--upgrade-from: found no workload; pass the rendering of the old version".into()));
         }
-        for manifest in self.objects.iter_mut().filter(|it| it.kind() != "Pod") {
+        for manifest in self.objects.iter_mut().filter(|it| it.kind() != "Pod" && !CONFIGURATION.contains(&it.kind())) {
             let key = manifest.key();
             if previous.template_hashes.get(&key).is_some_and(|old| Some(old) != self.template_hashes.get(&key)) {
                 manifest.object["spec"]["template"]["metadata"]["annotations"][TEMPLATE_CHANGED] = "true".into();
@@ -296,6 +304,10 @@ impl Snapshot {
         check_size(&application)?;
         let Application { objects, previous, nodes, assumptions, .. } = &mut application;
         let shared = &stand_ins::shared_claims(objects) | &stand_ins::shared_claims(previous);
+        if options.functions.is_none() {
+            assumptions.extend(stand_ins::add_configuration(objects, options.assumed.as_ref()));
+            stand_ins::add_configuration(previous, None);
+        }
         assumptions.extend(stand_ins::add(objects, nodes, &shared));
         assumptions.extend(described);
         assumptions.extend(self.assumptions.iter().cloned());
@@ -324,7 +336,8 @@ fn creation_rank(kind: &str) -> Option<usize> {
     SUPPORTING
         .iter()
         .chain(&OF_REQUESTS)
-        .chain(&OF_CODE)
+        .chain(&CONFIGURATION)
+        .chain(&RIGHTS)
         .chain(&WORKLOADS)
         .chain(&FOLLOWING)
         .chain(&WEBHOOKS)

@@ -1,34 +1,56 @@
-//! Reduces a decoded object to the fields that drills depend on.
+//! Prepares a decoded object for a record or a snapshot.
 //!
-//! Credentials can appear in annotations, arguments, probes and the options of volumes. So the parts of an object that
-//! can hold free text have a list of fields to keep, and all others are dropped.
+//! Every field stays, with two exceptions. Free text that only the application's code would read can hold credentials,
+//! so it is masked or dropped. Fields that need something which a simulated cluster lacks are [inert], and are listed.
 
 use super::{TEMPLATE_CHANGED, WEBHOOKS, items, items_mut, remove, text};
 use crate::application::{DECLARED_KIND, Manifest, VOLUME_DRIVER};
 use crate::hooks;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 
-const ANNOTATIONS: [&str; 5] = [
+/// The annotations that Kubernetes itself or a drill acts on.
+const ANNOTATIONS: [&str; 8] = [
+    "controller.kubernetes.io/pod-deletion-cost",
+    "kubernetes.io/service-account.name",
+    "service.kubernetes.io/topology-mode",
     "storageclass.kubernetes.io/is-default-class",
     "volume.beta.kubernetes.io/storage-class",
     "helm.sh/resource-policy",
     DECLARED_KIND,
     TEMPLATE_CHANGED,
 ];
-const POD: &str = "activeDeadlineSeconds affinity containers hostNetwork initContainers nodeName nodeSelector os \
-    priorityClassName resources restartPolicy runtimeClassName securityContext serviceAccount serviceAccountName \
-    terminationGracePeriodSeconds tolerations topologySpreadConstraints volumes";
-const CONTAINER: &str = "image lifecycle livenessProbe name ports readinessProbe resources restartPolicy \
-    securityContext startupProbe volumeDevices volumeMounts";
+
+/// The replacement of free text.
+const MASK: &str = "redacted";
+
+/// The fields of a pod that need other controllers, or a real kernel.
+const INERT: [&str; 5] = ["hostUsers", "readinessGates", "resourceClaims", "schedulerName", "schedulingGates"];
+/// The fields of a pod that the API server sets, and refuses in a new one.
+const ADMITTED: [&str; 4] = ["ephemeralContainers", "overhead", "preemptionPolicy", "priority"];
+/// The sources of volumes that simulated nodes have.
+pub(super) const VOLUMES: [&str; 7] =
+    ["configMap", "downwardAPI", "emptyDir", "ephemeral", "persistentVolumeClaim", "projected", "secret"];
+/// The fields of a Service that depend on the addresses of another cluster.
+const ADDRESSES: [&str; 7] = [
+    "clusterIPs",
+    "externalIPs",
+    "healthCheckNodePort",
+    "ipFamilies",
+    "ipFamilyPolicy",
+    "loadBalancerIP",
+    "loadBalancerSourceRanges",
+];
+/// The fields that hold the values of a ConfigMap or a Secret.
+pub(super) const DATA: [&str; 3] = ["data", "binaryData", "stringData"];
+
+// The options of storage drivers and the addresses of webhooks hold credentials.
 const CLAIM: &str = "accessModes resources selector storageClassName volumeMode volumeName";
 const VOLUME: &str =
     "accessModes capacity claimRef nodeAffinity persistentVolumeReclaimPolicy storageClassName volumeMode";
 const STORAGE_CLASS: &str =
     "apiVersion kind metadata allowVolumeExpansion allowedTopologies provisioner reclaimPolicy volumeBindingMode";
-const SERVICE: &str = "clusterIP externalTrafficPolicy internalTrafficPolicy ports publishNotReadyAddresses selector \
-    trafficDistribution type";
-const WEBHOOK: &str = "admissionReviewVersions clientConfig failurePolicy matchConditions matchPolicy name \
-    namespaceSelector objectSelector rules sideEffects timeoutSeconds";
+
 /// The labels that the API server gives to the pods of a Job, and refuses in a new one.
 const JOB_LABELS: [&str; 2] = ["controller-uid", "batch.kubernetes.io/controller-uid"];
 
@@ -51,7 +73,8 @@ pub(super) fn redact(manifest: &mut Manifest) {
             keep(object, "/status", "allocatable capacity");
             return;
         }
-        "Namespace" | "ServiceAccount" => keep(object, "", "apiVersion kind metadata"),
+        "Namespace" => remove(object, &["spec"]),
+        "ConfigMap" | "Secret" => mask_data(object, kind == "Secret", 0),
         "StorageClass" => keep(object, "", STORAGE_CLASS),
         "PriorityClass" => remove(object, &["description"]),
         "PersistentVolume" => {
@@ -79,8 +102,35 @@ pub(super) fn redact(manifest: &mut Manifest) {
     remove(object, &["status"]);
 }
 
+/// Returns the fields of an object that cannot act in a simulated cluster.
+pub(super) fn inert(manifest: &Manifest) -> Vec<String> {
+    let spec = manifest.pod_spec();
+    let is_set =
+        |value: &Value| !value.is_null() && *value != "default-scheduler" && *value != true && *value != json!([]);
+    let mut fields = Vec::from_iter(INERT.into_iter().filter(|field| is_set(&spec[field])));
+    fields.extend(is_set(&spec["securityContext"]["sysctls"]).then_some("sysctls"));
+    fields.extend((is_set(&manifest.object["metadata"]["finalizers"]) && !manifest.is_live()).then_some("finalizers"));
+    let containers = || items(&spec["initContainers"]).iter().chain(items(&spec["containers"]));
+    fields.extend(containers().any(|it| it["imagePullPolicy"] == "Never").then_some("imagePullPolicy Never"));
+    fields.extend(containers().any(|it| is_set(&it["lifecycle"]["postStart"])).then_some("postStart"));
+    let sources = items(&spec["volumes"]).iter().filter_map(Value::as_object).flat_map(|it| it.keys());
+    fields.extend(sources.map(String::as_str).filter(|it| *it != "name" && !VOLUMES.contains(it)));
+    fields.into_iter().map(|field| format!("{field} of {}", manifest.title())).collect()
+}
+
+/// Replaces the values of a ConfigMap or a Secret with a number, by which the API server sees that they change.
+pub(super) fn mask_data(object: &mut Value, is_secret: bool, version: usize) {
+    // The Secrets of registries must be JSON.
+    let mask = json!({MASK: version}).to_string();
+    for field in DATA {
+        let is_encoded = field == "binaryData" || (field == "data" && is_secret);
+        let mask = if is_encoded { BASE64_STANDARD.encode(&mask) } else { mask.clone() };
+        let values = object.get_mut(field).and_then(Value::as_object_mut).into_iter().flat_map(|it| it.values_mut());
+        values.filter(|it| !it.is_null()).for_each(|value| *value = mask.as_str().into());
+    }
+}
+
 fn autoscaler(spec: &mut Value) {
-    keep(spec, "", "behavior maxReplicas minReplicas scaleTargetRef");
     // Scaling to zero needs the metrics, and a drill assumes that the workload is in use.
     if spec["minReplicas"] == 0 {
         spec["minReplicas"] = 1.into();
@@ -110,7 +160,7 @@ fn claim(claim: &mut Value) {
 
 /// Drops addresses and node ports, which belong to the ranges of another cluster.
 fn service(spec: &mut Value) {
-    keep(spec, "", SERVICE);
+    remove(spec, &ADDRESSES);
     if spec["clusterIP"] != "None" {
         remove(spec, &["clusterIP"]);
     }
@@ -128,7 +178,6 @@ fn job(job: &mut Value) {
 }
 
 fn webhook(webhook: &mut Value) {
-    keep(webhook, "", WEBHOOK);
     keep(webhook, "/clientConfig", "service");
     keep(webhook, "/clientConfig/service", "name namespace port");
 }
@@ -136,19 +185,20 @@ fn webhook(webhook: &mut Value) {
 fn pod(pod: &mut Value) {
     metadata(pod);
     let spec = &mut pod["spec"];
-    keep(spec, "", POD);
+    remove(spec, &INERT);
+    remove(spec, &ADMITTED);
     security_context(spec);
     items_mut(spec, "initContainers").for_each(container);
     items_mut(spec, "containers").for_each(container);
     for volume in items_mut(spec, "volumes") {
-        let is_on_node = holds_data_on_node(volume);
-        keep(volume, "", "ephemeral name persistentVolumeClaim");
         if let Some(template) = volume.pointer_mut("/ephemeral/volumeClaimTemplate") {
             claim(template);
-        } else if is_on_node {
-            volume["hostPath"] = json!({"path": "/data"});
-        } else if volume["persistentVolumeClaim"].is_null() {
-            volume["emptyDir"] = json!({});
+        } else if let Some(sources) = volume.pointer_mut("/projected/sources").and_then(Value::as_array_mut) {
+            sources.retain(|it| it["clusterTrustBundle"].is_null() && it["podCertificate"].is_null());
+        } else if holds_data_on_node(volume) {
+            *volume = json!({"name": volume["name"], "hostPath": {"path": "/data"}});
+        } else if VOLUMES.iter().all(|source| volume[source].is_null()) {
+            *volume = json!({"name": volume["name"], "emptyDir": {}});
         }
     }
 }
@@ -160,16 +210,27 @@ fn holds_data_on_node(volume: &Value) -> bool {
     path.is_some_and(|path| path.parent().is_some() && !system.iter().any(|it| path.starts_with(it)))
 }
 
-/// Drops the credentials of Windows, and a field that is valid only in user namespaces.
+/// Drops the credentials of Windows, and the fields that need a real kernel.
 fn security_context(parent: &mut Value) {
     if let Some(context) = parent.get_mut("securityContext") {
-        remove(context, &["windowsOptions", "procMount"]);
+        remove(context, &["windowsOptions", "procMount", "sysctls"]);
     }
 }
 
 fn container(container: &mut Value) {
     let environment = container["env"].clone();
-    keep(container, "", CONTAINER);
+    for field in ["command", "args"] {
+        items_mut(container, field).for_each(|word| *word = MASK.into());
+    }
+    for variable in
+        items_mut(container, "env").filter(|it| it["valueFrom"].is_null() || it["valueFrom"]["fileKeyRef"].is_object())
+    {
+        *variable = json!({"name": variable["name"], "value": MASK});
+    }
+    // No image is on a node before it is pulled.
+    if container["imagePullPolicy"] == "Never" {
+        container["imagePullPolicy"] = "IfNotPresent".into();
+    }
     keep(container, "/resources", "limits requests");
     security_context(container);
     items_mut(container, "volumeMounts").for_each(|mount| keep(mount, "", "mountPath name readOnly"));

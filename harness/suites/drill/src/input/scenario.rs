@@ -7,13 +7,17 @@
 //! (`a_record_has_no_secret_and_repeats_without_the_files`).
 
 use super::conditions::Condition;
-use super::settings_file::{SettingsFile, find};
-use super::{InputError, Key, Options, Snapshot, Source, WORKLOADS, key, text};
+use super::redact::mask_data;
+use super::settings_file::{SettingsFile, find, is_called};
+use super::{
+    CONFIGURATION, InputError, Key, Options, Snapshot, Source, WEBHOOKS, WORKLOADS, items, key, stand_ins, text,
+};
 use crate::application::{Application, BROKEN, Manifest, VERSION};
 use crate::settings::Settings;
 use crate::workload::{Labels, Model, POD_NAME};
-use api::core::v1::{Node, Pod};
+use api::core::v1::Node;
 use api::patch::PatchKind;
+use api::resource::Kinds;
 use api::{ObjectExt, schema};
 use faults::{Ns, Target};
 use record::{ApplicationFile, ChangeStep, LoadedApplication, Place, Places, SCENARIO_KEYS, TimedChange};
@@ -55,10 +59,15 @@ pub(crate) enum Operation {
     Delete {
         path: String,
     },
+    /// Deletes an object that is not in the manifests, and fails if it does not exist.
+    DeleteOther {
+        path: String,
+    },
     DeletePods {
         target: Target,
     },
-    /// Drains one node after another. With `for_ns`, each is uncordoned that long after its drain.
+    /// Drains one node after another. With `for_ns`, each is uncordoned that long after its drain. A shrunk trial can
+    /// give its step another time.
     Drain {
         target: Target,
         for_ns: Option<Ns>,
@@ -89,10 +98,14 @@ pub fn read_scenario(
     let snapshot = Snapshot::read(&sources, &options)?;
     let mut application = snapshot.complete_with(&file, &options)?.0;
     application.placement.clear();
+    let mut assumed = stand_ins::assumed_configuration(&snapshot.objects);
+    assumed.extend(external_services(&super::objects(&sources)?, &snapshot.objects));
+    let options = Options { assumed: Some(assumed), ..options };
     let mut reader = Reader {
         written: BTreeMap::new(),
         versions: snapshot.template_hashes.iter().map(|(key, hash)| (key.clone(), vec![(*hash, false)])).collect(),
         current: application.objects.clone(),
+        notes: notes_of(&application, &[]),
         application,
         file: &file,
         options: &options,
@@ -108,17 +121,17 @@ pub fn read_scenario(
         operations.insert(step.change.step, operation);
     }
     let (nodes, pods) = (reader.places().nodes, reader.pods());
-    let Reader { application, current, .. } = reader;
+    let Reader { application, current, notes, .. } = reader;
     let (settings, conditions) = file.scenario_settings(named, &application.objects, &current)?;
-    let mut assumptions = super::general_assumptions(&settings);
-    let general = assumptions.len();
     let runs_code = application.runs_code;
-    if runs_code {
-        assumptions.clear();
+    if runs_code && !settings.calls.is_empty() {
+        return Err(InputError(format!("{}: the code of a test makes its own calls; remove `calls`", source.name)));
     }
-    assumptions.extend(application.assumptions.iter().skip(general).cloned());
-    assumptions.extend(application.unjudged.iter().map(|it| format!("{} is not judged: {}.", it.subject, it.reason)));
-    let is_subject = |it: &&Manifest| !it.pod_spec().is_null() || matches!(it.kind(), "Service" | "Ingress");
+    let mut assumptions = if runs_code { Vec::new() } else { super::general_assumptions(&settings) };
+    assumptions.extend(notes);
+    let is_subject = |it: &&Manifest| {
+        !it.pod_spec().is_null() || matches!(it.kind(), "Service" | "Ingress") || WEBHOOKS.contains(&it.kind())
+    };
     let subjects = current.iter().filter(is_subject).map(|it| it.subject().to_string()).collect();
     let model = crate::workload::Model::of_scenario(application.clone(), settings.clone());
     assumptions.extend(crate::routes::assumption(&model).filter(|_| !runs_code));
@@ -131,13 +144,43 @@ pub fn read_scenario(
     Ok(LoadedApplication { application, pods, subjects })
 }
 
+/// Returns the Services that the `written` webhooks call, and that are not among the `created` objects.
+fn external_services(written: &[Manifest], created: &[Manifest]) -> Vec<Key> {
+    let webhooks = written.iter().flat_map(|it| items(&it.object["webhooks"]));
+    let services = webhooks.map(|it| &it["clientConfig"]["service"]);
+    let keys = services.map(|it| key("Service", text(&it["namespace"]), text(&it["name"])));
+    keys.filter(|service| created.iter().all(|it| it.key() != *service)).collect()
+}
+
+/// Returns the `earlier` sentences about what is assumed or left out, with those of a further rendering. Two lists with
+/// the same introduction become one.
+fn notes_of(application: &Application, earlier: &[String]) -> Vec<String> {
+    let own = application.assumptions.iter().skip(super::general_assumptions(&<_>::default()).len()).cloned();
+    let unjudged = application.unjudged.iter().map(|it| format!("{} is not judged: {}.", it.subject, it.reason));
+    let mut notes = earlier.to_vec();
+    for new in own.chain(unjudged).filter(|it| !earlier.contains(it)) {
+        let (introduction, names) = new.split_once(": ").unwrap_or((&new, ""));
+        match notes.iter_mut().find(|it| it.strip_prefix(introduction).is_some_and(|rest| rest.starts_with(": "))) {
+            Some(known) => {
+                let lists = [&known[introduction.len() + 2..], names].map(|it| it.trim_end_matches('.').split(", "));
+                *known = super::listed(introduction, lists.into_iter().flatten().map(str::to_owned).collect())
+                    .unwrap_or_default();
+            }
+            None => notes.push(new.clone()),
+        }
+    }
+    notes
+}
+
 struct Reader<'a> {
     application: Application,
+    /// Sentences about what is assumed or left out, in any rendering so far.
+    notes: Vec<String>,
     /// The objects as the user wrote them, after the steps so far.
     written: BTreeMap<Key, Value>,
     /// The same objects as they are created.
     current: Vec<Manifest>,
-    /// For each workload, the hash of each of its templates, and whether that is broken.
+    /// For each workload, the hash of each of its templates, and whether that is broken. Likewise for configuration.
     versions: BTreeMap<Key, Vec<(u64, bool)>>,
     file: &'a SettingsFile,
     options: &'a Options,
@@ -154,10 +197,20 @@ impl Reader<'_> {
         };
         let patch = || step.patch.as_ref().map(|it| json!(it)).filter(Value::is_object);
         let patch = || patch().ok_or_else(|| InputError("`patch` needs a table, as in with.spec.paused = true".into()));
-        match (step.change.verb.as_str(), kind.to_lowercase().as_str()) {
+        let is_node = is_called(Node::resource(), kind);
+        match (step.change.verb.as_str(), is_node) {
             ("apply", _) => self.apply(step),
-            ("patch", "node") => Ok(Operation::Patch { path: node()?, patch: patch()? }),
-            ("patch", _) => self.patch(step, patch()?),
+            ("patch", true) => Ok(Operation::Patch { path: node()?, patch: patch()? }),
+            ("patch", false) => match self.other(step)? {
+                Some((resource, path)) => {
+                    let mut patch = patch()?;
+                    if CONFIGURATION.contains(&&*resource.kind) {
+                        mask_data(&mut patch, resource.kind == "Secret", step.change.step as usize);
+                    }
+                    Ok(Operation::Patch { path, patch })
+                }
+                None => self.patch(step, patch()?),
+            },
             ("scale", _) => {
                 let replicas = step.replicas.filter(|it| u64::from(*it) <= super::MAX_PODS);
                 let replicas = replicas
@@ -168,16 +221,41 @@ impl Reader<'_> {
                 })
             }
             ("drain", _) => self.drain(step),
-            (_, "node") => Ok(Operation::Delete { path: node()? }),
+            (_, true) => Ok(Operation::Delete { path: node()? }),
             _ if object.starts_with("pod:") || object.starts_with("pods:") => {
                 Ok(Operation::DeletePods { target: self.places().target(object).map_err(InputError)? })
             }
-            (_, "pod") if self.pods().iter().any(|labels| labels.get(POD_NAME).is_some_and(|it| it == name)) => {
-                let namespace = step.namespace.as_deref().unwrap_or(self.options.default_namespace());
-                Ok(Operation::Delete { path: Pod::resource().path(namespace, name) })
-            }
-            _ => Ok(Operation::Delete { path: self.find(step, &self.kinds())?.path() }),
+            _ => Ok(match self.other(step)? {
+                Some((_, path)) => Operation::DeleteOther { path },
+                None => Operation::Delete { path: self.find(step, &self.kinds())?.path() },
+            }),
         }
+    }
+
+    /// Returns the resource and the path of a step's object, if the cluster may have it although the manifests do not.
+    /// Beside objects of the same kind, an unknown name is taken for a typo.
+    fn other(&self, step: &ChangeStep) -> Result<Option<(&'static api::Resource, String)>, InputError> {
+        let Some((kind, name)) = step.change.object.split_once('/').filter(|_| self.find(step, &self.kinds()).is_err())
+        else {
+            return Ok(None);
+        };
+        let namespace = step.namespace.as_deref().unwrap_or(self.options.default_namespace());
+        let resource = Kinds::built_in().stored().find(|it| is_called(it, kind));
+        let is_kind = |other: &str| resource.map_or(other.eq_ignore_ascii_case(kind), |it| it.kind == other);
+        if self.written.keys().any(|[kind, _, other]| is_kind(kind) && other == name)
+            && self.current.iter().all(|it| !is_kind(it.kind()) || it.name() != name)
+        {
+            let why = "is not created, because nothing in a simulated cluster acts on it; remove this step";
+            return Err(InputError(format!("{} {why}", step.change.object)));
+        }
+        let Some(resource) = resource.filter(|_| !name.is_empty() && !name.contains(['/', '?', '%', '#', ' '])) else {
+            return Ok(None);
+        };
+        let namespace = if resource.namespaced { namespace } else { "" };
+        let is_member = self.pods().iter().any(|labels| labels.get(POD_NAME).is_some_and(|it| it == name));
+        let has_kind =
+            self.current.iter().any(|it| it.origin.is_some() && is_kind(it.kind()) && it.namespace() == namespace);
+        Ok((!has_kind || (is_member && is_kind("Pod"))).then(|| (&**resource, resource.path(namespace, name))))
     }
 
     fn kinds(&self) -> Vec<&str> {
@@ -199,7 +277,7 @@ impl Reader<'_> {
                 ));
             }
         };
-        Ok(Operation::Drain { target, for_ns: step.for_ns })
+        Ok(Operation::Drain { target, for_ns: step.change.for_ns })
     }
 
     fn apply(&mut self, step: &ChangeStep) -> Result<Operation, InputError> {
@@ -218,14 +296,13 @@ impl Reader<'_> {
             .remove(&key)
             .ok_or_else(|| before.error("the manifests do not have it, so it cannot be patched"))?;
         let schema = schema::find_or_custom(&before.resource().type_name);
-        let patched = api::patch::apply(PatchKind::Strategic, schema, object, patch, super::MAX_BYTES);
-        self.written
-            .insert(key.clone(), patched.map_err(|error| before.error(&format!("the patch is invalid: {error}")))?);
-        let rendering = self.render(step, &[key].into())?;
-        if self.application.later[rendering].iter().any(|it| it.object == before.object) {
-            return Err(before.error("the patch changes nothing that is simulated"));
+        let patched = api::patch::apply(PatchKind::Strategic, schema, object.clone(), patch, super::MAX_BYTES);
+        let patched = patched.map_err(|error| before.error(&format!("the patch is invalid: {error}")))?;
+        if patched == object {
+            return Err(before.error("the patch changes nothing"));
         }
-        Ok(Operation::Amend { rendering, before })
+        self.written.insert(key.clone(), patched);
+        Ok(Operation::Amend { rendering: self.render(step, &[key].into())?, before })
     }
 
     /// Adds the objects of some files to the written ones, and returns their keys.
@@ -254,16 +331,22 @@ impl Reader<'_> {
         let source = Source { name: "the result".to_owned(), bytes: list.to_string().into() };
         let snapshot =
             Snapshot::read(&[source], self.options).map_err(|error| InputError(error.0.replace(":1: ", ": ")))?;
-        let mut objects = snapshot.complete_with(self.file, self.options)?.0.objects;
+        let application = snapshot.complete_with(self.file, self.options)?.0;
+        self.notes = notes_of(&application, &self.notes);
+        let mut objects = application.objects;
         let mut has_new_version = false;
-        for manifest in objects.iter_mut().filter(|it| WORKLOADS.contains(&it.kind())) {
+        for manifest in &mut objects {
             let Some(&hash) = snapshot.template_hashes.get(&manifest.key()) else { continue };
             let versions = self.versions.entry(manifest.key()).or_default();
             let number = versions.iter().position(|(known, _)| *known == hash).unwrap_or_else(|| {
-                has_new_version = true;
+                has_new_version |= WORKLOADS.contains(&manifest.kind());
                 versions.push((hash, step.is_broken));
                 versions.len() - 1
             });
+            if CONFIGURATION.contains(&manifest.kind()) && !self.application.runs_code {
+                let is_secret = manifest.kind() == "Secret";
+                mask_data(&mut manifest.object, is_secret, number);
+            }
             let pointer = manifest.template_pointer();
             let Some(template) = manifest.object.pointer_mut(pointer) else { continue };
             for (annotation, value) in
@@ -275,10 +358,13 @@ impl Reader<'_> {
         if step.is_broken && !has_new_version {
             return Err(InputError("`broken` needs a new pod template, but this step has none".into()));
         }
-        let known: BTreeSet<Key> = self.current.iter().map(Manifest::key).collect();
-        let is_applied = |it: &&Manifest| keys.contains(&self.written_key(it)) || !known.contains(&it.key());
-        let applied: Vec<_> =
-            objects.iter().filter(is_applied).filter(|it| !it.kind().ends_with("Job")).cloned().collect();
+        let known: BTreeMap<Key, &Manifest> = self.current.iter().map(|it| (it.key(), it)).collect();
+        let is_applied = |it: &&Manifest| {
+            keys.contains(&self.written_key(it))
+                || known.get(&it.key()).is_none_or(|old| it.origin.is_none() && old.object["data"] != it.object["data"])
+        };
+        let is_awaited = |it: &Manifest| it.kind() == "Job" && crate::hooks::is_hook(it);
+        let applied: Vec<_> = objects.iter().filter(is_applied).filter(|it| !is_awaited(it)).cloned().collect();
         if applied.is_empty() {
             return Err(InputError(
                 "this step has no object that is simulated, such as a workload or a Service".into(),

@@ -2,10 +2,10 @@
 
 use super::documents::Document;
 use super::mistakes::{self, Objects, Release};
-use super::redact::{redact, sleep_seconds};
+use super::redact::{DATA, inert, redact, sleep_seconds};
 use super::{
-    DEFINITION, InputError, Key, Options, Snapshot, WEBHOOKS, WORKLOADS, code, custom, gateways, guesses, items, key,
-    lifetimes, listed, nodes, remove, stand_ins, text, validate, ways,
+    CONFIGURATION, DEFINITION, InputError, Key, Options, RIGHTS, Snapshot, WEBHOOKS, WORKLOADS, code, custom, gateways,
+    guesses, items, key, lifetimes, listed, nodes, remove, text, validate, ways,
 };
 use crate::application::{Manifest, Placed};
 use crate::hooks::{self, Hook, INSTALL, ROLLBACK, UPGRADE};
@@ -18,7 +18,8 @@ const HOOKS: &str = "Helm's tests and other hooks that no drill runs are left ou
 const UNKNOWN: &str = "drills do not know what objects of this kind do";
 
 /// The simulated kinds without which a pod cannot start.
-const NEEDED: [&str; 4] = ["PersistentVolumeClaim", "PriorityClass", "RuntimeClass", "ServiceAccount"];
+const NEEDED: [&str; 6] =
+    ["ConfigMap", "PersistentVolumeClaim", "PriorityClass", "RuntimeClass", "Secret", "ServiceAccount"];
 
 /// The parts of the input that a drill leaves out or changes.
 #[derive(Default)]
@@ -63,7 +64,7 @@ impl Snapshot {
     ) -> Result<Self, InputError> {
         let mut notes = Notes::default();
         let Decoded { mut all, twins, customs } = decode(custom::translate(documents, options)?, options, &mut notes)?;
-        drop_external_webhooks(&mut all, &mut notes);
+        drop_external_webhooks(&mut all, options, &mut notes);
         let written = all.iter().filter(|(_, it)| !it.manifest.is_live());
         let written: Objects<'_> = written.map(|(key, it)| (key.clone(), &it.manifest)).collect();
         let with_twins: Vec<_> = written.values().copied().chain(twins.iter().map(|it| &it.manifest)).collect();
@@ -86,7 +87,10 @@ impl Snapshot {
             match role(manifest, &all, options) {
                 Role::Created => {
                     if options.functions.is_none() {
-                        note_changes(manifest, &all, &mut notes);
+                        note_changes(manifest, &mut notes);
+                    }
+                    if manifest.kind() == "Service" && crate::workload::Service::new(manifest).is_none() {
+                        notes.add_unjudged(manifest.subject(), "it has no selector");
                     }
                     created.push(manifest.key());
                 }
@@ -115,9 +119,12 @@ impl Snapshot {
             notes.add("Hooks that have the name of another object are left out", other.manifest.title());
         }
         for mut document in created.iter().filter_map(|key| all.remove(key)).chain(twins) {
-            if WORKLOADS.contains(&document.manifest.kind()) {
-                let hash = rt::hash::fnv64(document.manifest.template().to_string());
-                self.template_hashes.insert(document.manifest.key(), hash);
+            let manifest = &document.manifest;
+            if WORKLOADS.contains(&manifest.kind()) {
+                self.template_hashes.insert(manifest.key(), rt::hash::fnv64(manifest.template().to_string()));
+            } else if CONFIGURATION.contains(&manifest.kind()) {
+                let data = json!(DATA.map(|field| &manifest.object[field]));
+                self.template_hashes.insert(manifest.key(), rt::hash::fnv64(data.to_string()));
             }
             match &options.functions {
                 Some(functions) if code::is_kept(&document.manifest) => code::check(&document.manifest, functions)?,
@@ -229,8 +236,9 @@ fn is_run(manifest: &Manifest) -> bool {
     })
 }
 
-/// Removes the webhooks that no Service of the input serves, since no drill can take them down.
-fn drop_external_webhooks(all: &mut Documents, notes: &mut Notes) {
+/// Removes the webhooks that no Service of the input serves, since no drill can take them down. One that a step points
+/// at a Service which nothing has stays, and is dead.
+fn drop_external_webhooks(all: &mut Documents, options: &Options, notes: &mut Notes) {
     let services: BTreeSet<Key> = all.keys().filter(|[kind, ..]| kind == "Service").cloned().collect();
     for Document { manifest, .. } in all.values_mut().filter(|it| WEBHOOKS.contains(&it.manifest.kind())) {
         let subject = manifest.subject();
@@ -240,7 +248,9 @@ fn drop_external_webhooks(all: &mut Documents, notes: &mut Notes) {
             let service = &webhook["clientConfig"]["service"];
             let namespace = text(&service["namespace"]);
             let name = text(&service["name"]);
-            if services.contains(&key("Service", namespace, name)) {
+            let service = key("Service", namespace, name);
+            let is_dead = !name.is_empty() && options.assumed.as_ref().is_some_and(|it| !it.contains(&service));
+            if services.contains(&service) || is_dead {
                 return true;
             }
             if !is_live && services.iter().any(|[.., other]| other == name) {
@@ -261,7 +271,10 @@ fn role(manifest: &Manifest, all: &Documents, options: &Options) -> Role {
     let is_unready = |condition: &Value| condition["type"] == "Ready" && condition["status"] != "True";
     match (kind, owner) {
         _ if has_ended(manifest) => Role::Implied,
-        _ if options.functions.is_some() && super::OF_CODE.contains(&kind) && is_run(manifest) => Role::Created,
+        _ if CONFIGURATION.contains(&kind) && is_run(manifest) && !manifest.is_live() => Role::Created,
+        _ if options.is_scenario && (RIGHTS.contains(&kind) || CONFIGURATION.contains(&kind)) && is_run(manifest) => {
+            Role::Created
+        }
         ("ConfigMap" | "Secret" | "ControllerRevision" | "Endpoints" | "EndpointSlice" | "Event", _) => Role::Implied,
         ("Job", Some(_)) | ("Pod", Some(("Job", _))) | ("PersistentVolumeClaim", Some(("Pod", _))) => Role::Implied,
         ("MutatingAdmissionPolicy" | "ValidatingAdmissionPolicy", _) => Role::Unjudged("admission policies do not run"),
@@ -280,9 +293,6 @@ fn role(manifest: &Manifest, all: &Documents, options: &Options) -> Role {
         ("PriorityClass", _) if manifest.name().starts_with("system-") => Role::Implied,
         ("PersistentVolume", _) if manifest.is_live() && spec["claimRef"].is_object() && !all.contains_key(&claim) => {
             Role::Implied
-        }
-        ("Service", _) if spec["selector"].is_null() || spec["type"] == "ExternalName" => {
-            Role::Unjudged("it has no selector")
         }
         ("Node", _) if items(&object["status"]["conditions"]).iter().any(is_unready) => {
             Role::LeftOut("Nodes that are not ready are left out", manifest.name().to_owned())
@@ -332,11 +342,11 @@ fn workload_of<'a>(pod: &'a Manifest, all: &'a Documents) -> Option<&'a Manifest
 }
 
 /// Notes the ways in which an object behaves differently in a drill.
-fn note_changes(manifest: &Manifest, all: &Documents, notes: &mut Notes) {
+fn note_changes(manifest: &Manifest, notes: &mut Notes) {
     if manifest.object["spec"]["unschedulable"] == true {
         notes.add("Cordoned nodes stay closed to new pods, by a taint", manifest.name());
     }
-    if hooks::is_hook(manifest) && !manifest.is_live() {
+    if hooks::is_hook(manifest) && !manifest.is_live() && validate::matters(manifest.kind()) {
         notes.add("Hooks run as in Helm without --wait, and their Jobs succeed", manifest.title());
     }
     let comes_late = |hook: Hook| !hook.runs_in(INSTALL) && !hook.is_deleted_after && !hook.is_awaited;
@@ -352,11 +362,9 @@ fn note_changes(manifest: &Manifest, all: &Documents, notes: &mut Notes) {
         notes.add("There is no load, so autoscalers only keep workloads in their range", target);
     }
     let spec = manifest.pod_spec();
-    for field in ["readinessGates", "resourceClaims", "schedulerName", "schedulingGates"] {
-        if !spec[field].is_null() && spec[field] != "default-scheduler" {
-            notes.add("Fields that need other controllers are left out", format!("{field} of {}", manifest.title()));
-        }
-    }
+    inert(manifest)
+        .into_iter()
+        .for_each(|it| notes.add("Fields that need other controllers or real hosts are left out", it));
     let has_unknown_hook = |container: &Value| {
         let hook = &container["lifecycle"]["preStop"];
         let seconds = sleep_seconds(&hook["exec"]["command"], &container["env"]);
@@ -364,12 +372,5 @@ fn note_changes(manifest: &Manifest, all: &Documents, notes: &mut Notes) {
     };
     if items(&spec["containers"]).iter().any(has_unknown_hook) {
         notes.add("preStop hooks without a sleep take no time", manifest.title());
-    }
-    if !manifest.is_live() {
-        let find = |kind: &str, name: &str| all.get(&key(kind, manifest.namespace(), name)).map(|it| &it.manifest);
-        let is_reported = |it: &stand_ins::Missing| it.is_certain && mistakes::is_drilled(manifest);
-        for missing in stand_ins::missing_configuration(spec, &find).iter().filter(|it| !is_reported(it)) {
-            notes.add("Missing configuration is assumed to exist", missing.to_string());
-        }
     }
 }

@@ -2,10 +2,10 @@
 
 use super::conditions::Condition;
 use super::operator_pods::OperatorPods;
-use super::{InputError, Source, WORKLOADS, documents};
+use super::{InputError, Source, WORKLOADS, documents, items};
 use crate::application::Manifest;
 use crate::outcome::{Drill, Subject};
-use crate::settings::{Expectation, Limits, Settings, Timing};
+use crate::settings::{Call, Expectation, Limits, Settings, Timing};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -38,6 +38,31 @@ struct Content {
     timing: Vec<Spanned<WorkloadTiming>>,
     expect: Vec<Spanned<Expect>>,
     accept: Vec<Spanned<Accept>>,
+    calls: Vec<Spanned<WrittenCall>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenCall {
+    from: String,
+    to: String,
+    #[serde(default)]
+    needed: bool,
+    namespace: Option<String>,
+}
+
+impl WrittenCall {
+    fn resolve(&self, objects: &[Manifest]) -> Result<Call, String> {
+        let from = find(objects, &WORKLOADS, self.namespace.as_deref(), &self.from)?;
+        let to = find(objects, &["Service"], Some(&from.namespace), &self.to);
+        let to = to.or_else(|_| find(objects, &["Service"], None, &self.to))?;
+        let mut containers =
+            objects.iter().filter(|it| it.is(&from)).flat_map(|it| items(&it.pod_spec()["containers"]));
+        if self.needed && containers.all(|it| it["readinessProbe"].is_null()) {
+            return Err(format!("{from} has no readiness probe that could fail; add one, or remove `needed`"));
+        }
+        Ok(Call { from, to, is_needed: self.needed })
+    }
 }
 
 #[derive(Deserialize)]
@@ -113,6 +138,7 @@ struct Expect {
 pub(super) struct Named {
     timing: Vec<Spanned<WorkloadTiming>>,
     expect: Vec<Spanned<Expect>>,
+    calls: Vec<Spanned<WrittenCall>>,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -158,13 +184,14 @@ impl SettingsFile {
 
     /// Removes the entries that name workloads or Services, and returns them.
     pub fn take_named(&mut self) -> Named {
-        Named { timing: std::mem::take(&mut self.content.timing), expect: std::mem::take(&mut self.content.expect) }
+        let Content { timing, expect, calls, .. } = &mut self.content;
+        Named { timing: std::mem::take(timing), expect: std::mem::take(expect), calls: std::mem::take(calls) }
     }
 
     /// Returns the settings and the conditions of a scenario. Unlike `first`, `objects` includes those of its steps.
     pub fn scenario_settings(
         mut self,
-        Named { timing, mut expect }: Named,
+        Named { timing, mut expect, calls }: Named,
         first: &[Manifest],
         objects: &[Manifest],
     ) -> Result<(Settings, Vec<Condition>), InputError> {
@@ -176,7 +203,10 @@ impl SettingsFile {
         expect.retain(|entry| entry.get_ref().limits() != Limits::default());
         (self.content.timing, self.content.expect) = (timing, expect);
         self.is_scenario = true;
-        Ok((self.settings(objects)?, conditions))
+        let resolve =
+            |it: &Spanned<WrittenCall>| it.get_ref().resolve(first).map_err(|why| self.error(it.span(), &why));
+        let calls = calls.iter().map(resolve).collect::<Result<_, _>>()?;
+        Ok((Settings { calls, ..self.settings(objects)? }, conditions))
     }
 
     /// Resolves the file's names. One that matches nothing is an error, or a misspelt expectation would always hold.
@@ -187,6 +217,9 @@ impl SettingsFile {
             shutdown_seconds: shutdown.map_or(usual.shutdown_seconds, |it| it.0),
             is_start_assumed: start.is_none() && usual.is_start_assumed,
         };
+        if let Some(call) = self.content.calls.first() {
+            return Err(self.error(call.span(), "calls apply in scenarios, since drills send no requests"));
+        }
         let Content { start_seconds, shutdown_delay_seconds, shutdown_seconds, .. } = self.content;
         let usual = timing([start_seconds, shutdown_delay_seconds, shutdown_seconds], Timing::default());
         let mut settings = Settings { timing: usual, strict: self.content.strict, ..Settings::default() };
@@ -323,6 +356,13 @@ impl Expect {
     }
 }
 
+/// Returns whether kubectl takes a word for a resource, as it does `hpa` or `deployments.apps`.
+pub(super) fn is_called(resource: &api::Resource, word: &str) -> bool {
+    let (word, group) = word.split_once('.').unwrap_or((word, &resource.group));
+    let mut names = [&resource.kind, &resource.plural].into_iter().chain(&resource.short_names);
+    group == resource.group && names.any(|it| it.eq_ignore_ascii_case(word))
+}
+
 /// Finds the one object that `NAME` or `KIND/NAME` stands for.
 pub(super) fn find(
     objects: &[Manifest],
@@ -332,9 +372,15 @@ pub(super) fn find(
 ) -> Result<Subject, String> {
     let qualified = |it: &Manifest| format!("{}/{}", it.declared_kind(), it.name());
     let candidates = || objects.iter().filter(|it| kinds.contains(&it.kind()));
+    let is_named = |it: &Manifest| match name.split_once('/') {
+        Some((kind, name)) => {
+            it.name() == name && (it.declared_kind().eq_ignore_ascii_case(kind) || is_called(it.resource(), kind))
+        }
+        None => it.name() == name,
+    };
     let mut found = candidates()
         .filter(|it| namespace.is_none_or(|namespace| namespace == it.namespace()))
-        .filter(|it| it.name() == name || qualified(it).eq_ignore_ascii_case(name));
+        .filter(|it| is_named(it));
     match (found.next().map(Manifest::subject), found.next()) {
         (Some(subject), None) => Ok(subject),
         (Some(_), Some(_)) => Err(format!("{name:?} is ambiguous; write KIND/NAME, or set namespace")),

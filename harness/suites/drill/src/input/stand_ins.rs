@@ -1,5 +1,6 @@
 //! Supplies the objects that an application refers to, but expects to find in its cluster.
 
+use super::redact::{DATA, mask_data};
 use super::{Key, WORKLOADS, items, items_mut, key, listed, remove, text};
 use crate::application::{Machine, Manifest, VOLUME_DRIVER};
 use crate::hooks::{self, Hook, INSTALL};
@@ -168,12 +169,18 @@ fn stand_in([kind, namespace, name]: &Key) -> Value {
 }
 
 /// A Secret, a ConfigMap or one of their keys.
-pub(super) struct Missing {
+pub(crate) struct Missing {
     pub kind: &'static str,
     pub name: String,
     pub key: Option<String>,
     /// True if the object is in the input and has other keys. An empty one may be filled at run time.
     pub is_certain: bool,
+}
+
+impl Missing {
+    fn identity(&self, namespace: &str) -> Key {
+        key(self.kind, namespace, &self.key.as_ref().map_or(self.name.clone(), |key| format!("{}/{key}", self.name)))
+    }
 }
 
 impl fmt::Display for Missing {
@@ -183,13 +190,58 @@ impl fmt::Display for Missing {
     }
 }
 
-/// Returns the Secrets, ConfigMaps and keys that a part of a pod spec requires and `find` lacks. They need no
-/// stand-ins, because redaction removes the references.
-pub(super) fn missing_configuration<'a>(
+/// Adds the Secrets, ConfigMaps and keys that pods need and a rendering lacks: all, or those among `assumed`. Returns
+/// the sentence that lists them.
+pub(super) fn add_configuration(objects: &mut Vec<Manifest>, assumed: Option<&BTreeSet<Key>>) -> Option<String> {
+    let mut names = BTreeSet::new();
+    let mut positions: BTreeMap<Key, usize> = objects.iter().map(Manifest::key).zip(0..).collect();
+    let mut added = BTreeSet::new();
+    for (object, missing) in lacking_configuration(objects) {
+        if assumed.is_some_and(|it| !it.contains(&object) && !it.contains(&missing.identity(&object[1]))) {
+            continue;
+        }
+        if missing.key.is_none() && added.insert(object.clone()) {
+            positions.insert(object.clone(), objects.len());
+            objects.push(Manifest { object: stand_in(&object), origin: None });
+        }
+        let Some(manifest) = positions.get(&object).map(|position| &mut objects[*position]) else { continue };
+        if let Some(key) = &missing.key {
+            manifest.object["data"][key] = "".into();
+            mask_data(&mut manifest.object, missing.kind == "Secret", 0);
+        }
+        // A key that is certainly missing is a finding.
+        names.extend((!missing.is_certain).then(|| manifest.title()));
+    }
+    listed("Missing configuration is assumed to exist", names)
+}
+
+/// Returns the identities of the Secrets, ConfigMaps and keys that [`add_configuration`] would add.
+pub(super) fn assumed_configuration(objects: &[Manifest]) -> BTreeSet<Key> {
+    lacking_configuration(objects).iter().map(|(object, missing)| missing.identity(&object[1])).collect()
+}
+
+/// Returns each object that pods need and a rendering lacks, and each such key with its object.
+fn lacking_configuration(objects: &[Manifest]) -> Vec<(Key, Missing)> {
+    let is_installed = |it: &&Manifest| Hook::of(it).is_none_or(|hook| hook.runs_in(INSTALL));
+    let empty = Manifest { object: json!({}), origin: None };
+    let by_key: BTreeMap<Key, &Manifest> = objects.iter().map(|it| (it.key(), it)).collect();
+    let of_pod = |pod: &Manifest| {
+        let find = |kind: &str, name: &str| by_key.get(&key(kind, pod.namespace(), name)).copied();
+        let objects = missing_configuration(pod.pod_spec(), &|kind, name| {
+            find(kind, name).filter(|it| is_installed(it) || !is_installed(&pod))
+        });
+        let keys = missing_configuration(pod.pod_spec(), &|kind, name| find(kind, name).or(Some(&empty)));
+        let all = objects.into_iter().filter(|it| it.key.is_none()).chain(keys);
+        Vec::from_iter(all.map(|it| (key(it.kind, pod.namespace(), &it.name), it)))
+    };
+    objects.iter().flat_map(of_pod).collect()
+}
+
+/// Returns the Secrets, ConfigMaps and keys that a part of a pod spec requires and `find` lacks.
+pub(crate) fn missing_configuration<'a>(
     part: &Value,
     find: &dyn Fn(&str, &str) -> Option<&'a Manifest>,
 ) -> Vec<Missing> {
-    const DATA: [&str; 3] = ["data", "binaryData", "stringData"];
     let mut missing: Vec<_> = items(part).iter().flat_map(|item| missing_configuration(item, find)).collect();
     for (field, value) in part.as_object().into_iter().flatten() {
         let kind = match field.as_str() {

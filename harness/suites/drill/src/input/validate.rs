@@ -42,7 +42,8 @@ pub(super) fn resource(document: &Document) -> Result<Option<&'static Resource>,
 
 /// Returns whether objects of a built-in kind have an effect on drills.
 pub(super) fn matters(kind: &str) -> bool {
-    let is_special = super::OF_REQUESTS.contains(&kind) || super::OF_CODE.contains(&kind);
+    let is_special =
+        [&super::OF_REQUESTS[..], &super::CONFIGURATION, &super::RIGHTS].iter().any(|it| it.contains(&kind));
     (creation_rank(kind).is_some() && !is_special) || kind == "Node"
 }
 

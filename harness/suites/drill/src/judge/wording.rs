@@ -16,14 +16,14 @@ pub(super) fn explain(model: &Model, cause: &Cause, occurrences: usize, seeds: u
 /// Returns the predicate of a sentence about a failure's subject.
 pub(crate) fn effect(model: &Model, Failure { run, subject, violation, cause, .. }: &Failure<'_>) -> String {
     let course = &run.courses[*subject];
-    let when = if model.is_scenario { "during the steps".to_owned() } else { occasion(&run.case) };
+    let when = if model.is_scenario { String::new() } else { format!(" {}", occasion(&run.case)) };
     let seconds = |ms: u64| ms.div_ceil(1_000);
     let unit = if *subject < model.workloads.len() { "ready pod" } else { "working endpoint" };
     match violation {
         Violation::NotUp => "does not come up even without faults".to_owned(),
         Violation::CannotStart => "cannot start pods".to_owned(),
         Violation::DataLost => "loses data".to_owned(),
-        Violation::DataLeft => format!("leaves data behind {when}"),
+        Violation::DataLeft => format!("leaves data behind{when}"),
         Violation::Suspect => "may not work as intended".to_owned(),
         Violation::Unreachable => "does not work even without faults".to_owned(),
         Violation::Misrouted => "may fail some requests even without faults".to_owned(),
@@ -32,21 +32,21 @@ pub(crate) fn effect(model: &Model, Failure { run, subject, violation, cause, ..
         Violation::RolloutStuck if run.case.drill == Some(Drill::Upgrade) => "never completes the upgrade".to_owned(),
         Violation::RolloutStuck => "never completes a rollout".to_owned(),
         Violation::Outage | Violation::Unavailable if course.last() == 0 => {
-            format!("loses every {unit} and does not recover {when}")
+            format!("loses every {unit} and does not recover{when}")
         }
         Violation::Outage | Violation::Unavailable => {
-            format!("has no {unit} for {} s {when}", seconds(course.outage_ms(run.duration_ms)))
+            format!("has no {unit} for {} s{when}", seconds(course.outage_ms(run.duration_ms)))
         }
         Violation::TooFewReady => {
             let floor = floor_in(model, run, *subject).unwrap_or(0);
             let is_own = limits(model, &run.case, *subject).min_ready.or(course.reset_from).is_some();
             let source = if is_own { floor.to_string() } else { format!("its budget's {floor}") };
             let lasting = if course.last() < floor { ", and does not recover" } else { "" };
-            format!("keeps {} of {} replicas instead of {source} {when}{lasting}", course.fewest(), course.replicas)
+            format!("keeps {} of {} replicas instead of {source}{when}{lasting}", course.fewest(), course.replicas)
         }
         Violation::SlowHealing => match course.heal_ms() {
-            Some(ms) => format!("takes {} s to heal {when}", seconds(ms)),
-            None => format!("never heals {when}"),
+            Some(ms) => format!("takes {} s to heal{when}", seconds(ms)),
+            None => format!("never heals{when}"),
         },
         Violation::UnprotectedDrain => {
             let limit = seconds(drained_within_ms(run, *subject).unwrap_or(0));
@@ -55,13 +55,13 @@ pub(crate) fn effect(model: &Model, Failure { run, subject, violation, cause, ..
         Violation::TooManyErrors => {
             let limit = limits(model, &run.case, *subject).max_lost_requests_seconds.unwrap_or(0);
             format!(
-                "loses some requests for {} s instead of at most {limit} s {when}",
+                "loses some requests for {} s instead of at most {limit} s{when}",
                 seconds(course.lost_requests_ms())
             )
         }
         Violation::LostRequests => {
             let lost = course.lost_requests.iter().find(|(it, _)| it == cause).map_or(0, |(_, ms)| *ms);
-            format!("loses some requests for {} s {when}", seconds(lost))
+            format!("loses some requests for {} s{when}", seconds(lost))
         }
     }
 }

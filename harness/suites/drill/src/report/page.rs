@@ -105,6 +105,10 @@ impl Report<'_> {
             @if has_chart {
                 p.note { "Ready pods of " (self.located(&finding.subject)) ":" }
                 (chart(finding))
+                div.controls {
+                    label { i.key.ok {} "all ready" } label { i.key.refused {} "some missing" }
+                    label { i.key.none {} "none ready" } label { i.key.action {} "a fault or step of the drill" }
+                }
             }
             @if !events.is_empty() {
                 details.eve open[!has_chart] {

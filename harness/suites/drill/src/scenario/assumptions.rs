@@ -28,11 +28,13 @@ pub(super) fn broken(model: &Model, steps: &BTreeMap<u32, Operation>, is_complet
         it.pod.affinity.iter().all(|it| it.pod_affinity.is_none() && it.pod_anti_affinity.is_none())
             && it.pod.topology_spread_constraints.iter().flatten().all(|it| it.when_unsatisfiable != "DoNotSchedule")
     };
-    let changes_itself = has_kind(&["HorizontalPodAutoscaler"]) || model.application.all().any(crate::hooks::is_hook);
+    let (has_hooks, has_jobs) = (model.application.all().any(crate::hooks::is_hook), has_kind(&["Job", "CronJob"]));
+    let changes_itself = has_kind(&["HorizontalPodAutoscaler"]) || has_hooks;
     let assumptions = [
         (Assumption::PlainPlacement, model.workloads.iter().all(is_plain)),
         (Assumption::RecordedRequests, steps.is_empty() && !changes_itself),
-        (Assumption::QuickPods, is_complete && model.workloads.iter().all(is_quick) && !has_kind(&["CronJob"])),
+        (Assumption::QuickPods, is_complete && model.workloads.iter().all(is_quick) && !has_jobs),
+        (Assumption::LastingContainers, !has_jobs && !has_hooks && !model.application.runs_code),
         (Assumption::OpenAdmission, !has_kind(&WEBHOOKS)),
         (Assumption::NumberedNodes, is_numbered && !deletes_node),
     ];

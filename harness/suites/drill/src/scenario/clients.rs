@@ -2,19 +2,24 @@
 //!
 //! ```text
 //! outside the nodes ── DNS, its own proxy ─────────────────┐
-//! outside the nodes ── the Ingress controller of each zone ─┼─ network, policies ─▶ pod
-//! in each zone ─────── DNS, the proxy of its node ──────────┘
+//! outside the nodes ── the Ingress controllers of a zone ───┼─ network, policies ─▶ pod
+//! on each node ─────── DNS, the proxy of that node ─────────┘
 //! ```
 //!
-//! If a NetworkPolicy admits only pods, the client of a zone connects from the address of such a pod.
+//! A client on a node connects from the address of a pod if the scenario says that its workload calls the Service, or
+//! if a NetworkPolicy admits only such pods. It keeps the name and the ports with which it began.
 
 use super::Session;
 use super::tally::{Reply, Tally};
 use crate::routes::{self, Route, Url};
+use crate::settings::Call;
+use crate::workload::Model;
+use api::ObjectExt;
+use api::core::v1::{Node, Pod};
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesOrdered;
-use record::{Ns, Unproven, UnprovenCause};
+use record::{Broken, Ns, Unproven, UnprovenCause};
 use rt::lock;
 use rt::time::{sleep, timeout};
 use simulated::ClientHosts;
@@ -43,29 +48,46 @@ const SETTLE_NS: Ns = 2_000_000_000;
 
 /// A client that keeps calling one route.
 pub(super) struct Caller {
-    pub route: Route,
-    origin: Origin,
+    pub client: Client,
     pub tally: Tally,
+}
+
+#[derive(Clone)]
+pub(super) struct Client {
+    pub route: Route,
+    /// The ports of the Service.
+    ports: Arc<[u16]>,
+    origin: Origin,
 }
 
 #[derive(Clone, Debug)]
 enum Origin {
     Outside,
-    /// A node of this zone: the client's own, or for an Ingress the one that a load balancer picks.
+    /// A load balancer before the Ingress controllers of this zone.
     Zone(String),
-    /// A pod of this workload in this zone.
-    Pod(usize, String),
+    Node(usize),
+    /// The pods of a workload on a node, in turn.
+    Pods {
+        workload: usize,
+        node: usize,
+    },
 }
 
-impl Caller {
+/// The result of a request, and the UID of the pod that sent it.
+type Sent = (Result<(), String>, Option<String>);
+
+impl Client {
     /// Names the client, to follow "requests".
-    pub(super) fn describe(&self) -> String {
-        match (&self.origin, &self.route.url) {
-            (Origin::Outside, _) => "from outside the nodes".to_owned(),
-            (Origin::Zone(zone) | Origin::Pod(_, zone), None) => format!("from zone {zone}"),
-            (Origin::Zone(zone) | Origin::Pod(_, zone), Some(url)) => {
-                format!("for {}{} in zone {zone}", url.host, url.path)
+    pub(super) fn describe(&self, model: &Model) -> String {
+        let name = |node: usize| &model.application.nodes[node].name;
+        match &self.origin {
+            Origin::Outside => "from outside the nodes".to_owned(),
+            Origin::Zone(zone) => {
+                let url = self.route.url.as_ref().map(|url| format!("for {}{} ", url.host, url.path));
+                format!("{}in zone {zone}", url.unwrap_or_default())
             }
+            Origin::Node(node) => format!("from {}", name(*node)),
+            Origin::Pods { workload, node } => format!("from {} on {}", model.subject(*workload), name(*node)),
         }
     }
 }
@@ -75,71 +97,114 @@ impl Session {
     pub(super) async fn admit_callers(&self) {
         self.world.sleep_ns(SETTLE_NS).await;
         let model = &self.admin.model;
-        let mut routes = routes::all(model);
+        let mut clients = Vec::new();
         {
             let mut observer = self.admin.observer();
             observer.traffic.watch_working_ports();
-            // A Service without a working endpoint is a finding of its own.
-            routes.retain(|it| {
-                model.is_judged(model.workloads.len() + it.service)
-                    && !observer.traffic.working_endpoints(it.service).is_empty()
-                    && !observer.traffic.called_ports(it.service).is_empty()
-                    && !super::requests::limits(model, it.service).ignore
-            });
+            for route in routes::all(model) {
+                let ports: Arc<[u16]> = observer.traffic.called_ports(route.service).into();
+                // A Service without a working endpoint is a finding of its own.
+                let is_called = model.is_judged(model.workloads.len() + route.service)
+                    && !observer.traffic.working_endpoints(route.service).is_empty()
+                    && !ports.is_empty();
+                clients.extend(is_called.then_some(Client { route, ports, origin: Origin::Outside }));
+            }
         }
-        join_all(routes.into_iter().map(|route| self.admit(route))).await;
+        let judged = clients.iter().filter(|it| !super::requests::limits(model, it.route.service).ignore);
+        join_all(judged.map(|client| self.admit(client))).await;
+        for call in &model.settings.calls {
+            if let Err(why) = self.admit_call(call, &clients).await {
+                let text = format!("{} cannot call {} even before the first step: {why}", call.from, call.to);
+                let expectation = format!("calls of {} by {}", call.to, call.from);
+                lock(&self.state).broken.push(Broken { expectation, at_ns: 0, text });
+            }
+        }
     }
 
-    async fn admit(&self, route: Route) {
-        let model = &self.admin.model;
-        let zones = BTreeSet::from_iter(model.application.nodes.iter().map(|it| it.zone().unwrap_or_default()));
-        let zones = || zones.iter().copied().map(str::to_owned);
-        let mut groups: Vec<Vec<Origin>> = vec![zones().map(Origin::Zone).collect()];
-        if route.url.is_none() {
-            groups[0].insert(0, Origin::Outside);
+    async fn admit(&self, client: &Client) {
+        let (model, route) = (&self.admin.model, &client.route);
+        let mut groups: Vec<Vec<Origin>> = Vec::new();
+        if route.url.is_some() {
+            let zones = BTreeSet::from_iter(model.application.nodes.iter().map(|it| it.zone().unwrap_or_default()));
+            groups.push(zones.into_iter().map(|zone| Origin::Zone(zone.to_owned())).collect());
+        } else {
+            groups.push(
+                [Origin::Outside].into_iter().chain((0..model.application.nodes.len()).map(Origin::Node)).collect(),
+            );
             let mut workloads = Vec::from_iter(0..model.workloads.len());
             // The Service's own pods are clients only if no others may be, because they are gone in its outages.
             workloads.sort_by_key(|it| model.services[route.service].workloads.contains(it));
-            groups.extend(workloads.into_iter().map(|it| zones().map(|zone| Origin::Pod(it, zone)).collect()));
+            groups.extend(workloads.into_iter().map(|it| self.pods_of(it)));
         }
         let mut first_error = None;
         for group in groups {
-            let requests =
-                group.iter().flat_map(|origin| (0..ADMISSION_REQUESTS).map(|turn| self.send(&route, origin, turn)));
-            let replies: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
-            if !replies.is_empty() && replies.iter().all(Result::is_ok) {
-                let callers =
-                    group.into_iter().map(|origin| Caller { route: route.clone(), origin, tally: Tally::default() });
-                return lock(&self.callers).extend(callers);
+            match self.admit_group(client, group).await {
+                Ok(()) => return,
+                Err(error) => first_error = first_error.or(Some(error)),
             }
-            first_error = first_error.or(replies.into_iter().find_map(Result::err));
         }
         let obstacle = format!(
             "no client reaches {} even before the first step ({}); check its NetworkPolicies and ports",
             route.name,
             first_error.unwrap_or_default()
         );
-        let unproven = Unproven { subject: route.name, obstacle, cause: UnprovenCause::Application };
+        let unproven = Unproven { subject: route.name.clone(), obstacle, cause: UnprovenCause::Application };
         lock(&self.state).unreachable.insert(unproven.subject.clone(), unproven);
+    }
+
+    async fn admit_call(&self, call: &Call, clients: &[Client]) -> Result<(), String> {
+        let model = &self.admin.model;
+        let workload = model.subjects().position(|it| *it == call.from).ok_or("it has no pods")?;
+        let is_it = |it: &&Client| it.route.url.is_none() && model.services[it.route.service].subject == call.to;
+        let client = clients.iter().find(is_it).ok_or("no requests can be sent to it")?;
+        self.admit_group(client, self.pods_of(workload)).await?;
+        if call.is_needed {
+            let mut observer = self.admin.observer();
+            let pods = observer.replicas().filter(|it| it.workload == workload).map(|it| it.pod.uid().to_owned());
+            let pods = pods.collect();
+            observer.traffic.needs.insert((workload, client.route.service), pods);
+        }
+        Ok(())
+    }
+
+    fn pods_of(&self, workload: usize) -> Vec<Origin> {
+        (0..self.admin.model.application.nodes.len()).map(|node| Origin::Pods { workload, node }).collect()
+    }
+
+    /// Adds a caller at each origin, if all their requests succeed. Returns the first error otherwise.
+    async fn admit_group(&self, client: &Client, origins: Vec<Origin>) -> Result<(), String> {
+        let clients = Vec::from_iter(origins.into_iter().map(|origin| Client { origin, ..client.clone() }));
+        let requests = clients.iter().flat_map(|it| (0..ADMISSION_REQUESTS).map(move |turn| self.send(it, turn)));
+        let replies: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
+        replies.first().ok_or("it has no pod that runs")?;
+        replies.into_iter().try_for_each(|(result, _)| result)?;
+        lock(&self.callers).extend(clients.into_iter().map(|client| Caller { client, tally: Tally::default() }));
+        Ok(())
     }
 
     /// Sends the requests of one client until the trial ends. One that hangs does not delay the next.
     pub(super) async fn keep_calling(self: Arc<Self>, index: usize) {
         let count = lock(&self.callers).len();
-        let route = &lock(&self.callers)[index].route.clone();
-        let origin = &lock(&self.callers)[index].origin.clone();
-        let interval = INTERVAL * count.div_ceil(CLIENTS_AT_FULL_RATE) as u32;
+        let client = &lock(&self.callers)[index].client.clone();
+        let slowdown = count.div_ceil(CLIENTS_AT_FULL_RATE);
         let phases = &self.hosts().phases;
-        sleep(interval * index as u32 / count as u32).await;
+        sleep(INTERVAL * (slowdown * index) as u32 / count as u32).await;
         let mut requests = FuturesOrdered::new();
-        for turn in (0..).take_while(|_| self.world.now_ns() < phases.get().ended_ns) {
-            let session = Arc::clone(&self);
-            requests.push_back(async move { (session.now_ms(), session.request(index, route, origin, turn).await) });
-            let pause = interval.max(phases.get().idle_time(self.world.now_ns()));
+        let mut turn = 0;
+        for tick in (0..).take_while(|_| self.world.now_ns() < phases.get().ended_ns) {
+            // A slow client must not make a short outage look long, so it keeps trying while it fails.
+            let counts = tick % slowdown == 0;
+            if counts || lock(&self.callers)[index].tally.failing_since(u64::MAX).is_some() {
+                let session = Arc::clone(&self);
+                requests
+                    .push_back(async move { (session.now_ms(), session.request(index, client, turn).await, counts) });
+                turn += 1;
+            }
+            let pause = INTERVAL.max(phases.get().idle_time(self.world.now_ns()));
             let next = sleep(pause);
             let collect = async {
-                while let Some((sent_ms, reply)) = requests.next().await {
-                    lock(&self.callers)[index].tally.add(sent_ms, reply);
+                while let Some((sent_ms, reply, counts)) = requests.next().await {
+                    lock(&self.callers)[index].tally.add(sent_ms, reply, counts);
                 }
             };
             let _ = timeout(pause, collect).await;
@@ -147,28 +212,39 @@ impl Session {
         }
     }
 
-    async fn request(&self, index: usize, route: &Route, origin: &Origin, turn: usize) -> Reply {
-        let sent_ns = self.world.now_ns();
-        self.note_stopped_agents(route.service);
-        let has_no_endpoint = self.admin.observer().traffic.working_endpoints(route.service).is_empty();
+    async fn request(&self, index: usize, client: &Client, turn: usize) -> Reply {
+        let (sent_ns, service) = (self.world.now_ns(), client.route.service);
+        self.note_stopped_agents(service);
+        let has_no_endpoint = self.admin.observer().traffic.working_endpoints(service).is_empty();
+        let needs_confirmation = !has_no_endpoint && !self.is_cut_off(&client.origin, sent_ns);
         let extra =
-            if !has_no_endpoint && lock(&self.callers)[index].tally.takes_confirmation() { CONFIRMATIONS } else { 0 };
-        let first = async { (self.send(route, origin, turn).await, self.world.now_ns() - sent_ns) };
-        let others = join_all((turn..turn + extra).map(|turn| self.send(route, origin, turn)));
-        let ((result, took_ns), others) = futures::future::join(first, others).await;
+            if needs_confirmation && lock(&self.callers)[index].tally.takes_confirmation() { CONFIRMATIONS } else { 0 };
+        let first = async { (self.send(client, turn).await, self.world.now_ns() - sent_ns) };
+        let others = join_all((turn..turn + extra).map(|turn| self.send(client, turn)));
+        let ((sent, took_ns), others) = futures::future::join(first, others).await;
+        let Some((result, pod)) = sent else { return Reply::NoClient };
+        let is_excluded = self.note_stopped_agents(service).is_some_and(|at_ns| sent_ns < at_ns + SETTLE_NS);
+        if let (Origin::Pods { workload, .. }, Some(pod)) = (&client.origin, pod)
+            && let Some(reaching) = self.admin.observer().traffic.needs.get_mut(&(*workload, service))
+        {
+            reaching.remove(&pod);
+            reaching.extend((result.is_ok() || is_excluded).then_some(pod));
+        }
         match result {
-            None => Reply::NoClient,
-            Some(Ok(())) => Reply::Served { ms: took_ns.div_ceil(1_000_000) },
-            Some(Err(_))
-                if self.note_stopped_agents(route.service).is_some_and(|at_ns| sent_ns < at_ns + SETTLE_NS) =>
-            {
-                Reply::Excluded
-            }
-            Some(Err(error)) => {
-                let is_outage = has_no_endpoint || (extra > 0 && others.iter().all(|it| matches!(it, Some(Err(_)))));
-                Reply::Failed { error, is_outage }
+            Ok(()) => Reply::Served { ms: took_ns.div_ceil(1_000_000) },
+            Err(_) if is_excluded => Reply::Excluded,
+            Err(error) if self.is_cut_off(&client.origin, sent_ns) => Reply::CutOff { error },
+            Err(error) => {
+                let fail_all = extra > 0 && others.iter().all(|it| matches!(it, Some((Err(_), _))));
+                Reply::Failed { error, is_outage: has_no_endpoint || fail_all }
             }
         }
+    }
+
+    /// Returns whether a client's node has been cut off from everything at some time since `since_ns`, or just before.
+    fn is_cut_off(&self, origin: &Origin, since_ns: Ns) -> bool {
+        let (Origin::Node(node) | Origin::Pods { node, .. }) = origin else { return false };
+        lock(&self.state).isolated_ns.get(node).is_some_and(|until_ns| since_ns < until_ns.saturating_add(SETTLE_NS))
     }
 
     /// Returns the last time at which a Service had an endpoint on a node with power whose agent did not run. A real
@@ -184,57 +260,79 @@ impl Session {
         state.agent_stopped_ns.get(&service).copied()
     }
 
-    /// Sends one request. Returns `None` if the client has no working host, or loses it meanwhile.
-    async fn send(&self, route: &Route, origin: &Origin, turn: usize) -> Option<Result<(), String>> {
+    /// Sends one request. Returns `None` if there is no such client now, or it loses its host meanwhile.
+    async fn send(&self, Client { route, ports, origin }: &Client, turn: usize) -> Option<Sent> {
         let ClientHosts { outside, nodes, .. } = self.hosts();
-        let (node, source) = match origin {
+        let (node, pod) = match origin {
             Origin::Outside => (None, None),
-            Origin::Zone(zone) => (Some(self.nodes_in(zone).next()?), None),
-            Origin::Pod(workload, zone) => {
-                self.nodes_in(zone).find_map(|node| Some((Some(node), Some(self.pod_on(node, *workload)?))))?
-            }
+            Origin::Zone(zone) => (Some(in_turn(self.balanced_nodes(zone), turn)?), None),
+            Origin::Node(node) => (Some(Some(*node).filter(|it| self.has_pods(*it))?), None),
+            Origin::Pods { workload, node } => (Some(*node), Some(in_turn(self.pods_on(*node, *workload), turn)?)),
         };
+        let is_up = || node.is_none_or(|node| self.is_up(node));
+        is_up().then_some(())?;
+        let (uid, source) = pod.unzip();
         let task = if let Some(Url { host, path }) = route.url.clone() {
             let address = format!("n{}:80", node? + 1);
             self.world.spawn_on(*outside, "request", async move { get(&address, &host, &path, TIMEOUT).await })
         } else {
-            let ports = self.admin.observer().traffic.called_ports(route.service);
             let service = &self.admin.model.services[route.service].subject;
-            let name = format!(
-                "{}.{}.svc.cluster.local:{}",
-                service.name,
-                service.namespace,
-                ports[turn.checked_rem(ports.len())?]
-            );
+            let name =
+                format!("{}.{}.svc.cluster.local:{}", service.name, service.namespace, ports[turn % ports.len()]);
             let host = node.map_or(*outside, |node| nodes[node]);
             self.world.spawn_on(host, "request", World::connecting_from(source, call_by_name(name, turn)))
         };
         let result = timeout(2 * TIMEOUT, task.abort_on_drop()).await.ok()?.ok()?;
-        (route.url.is_some() || node.is_none_or(|node| self.has_clients(node))).then_some(result.map(drop))
+        let has_sender = uid.as_ref().is_none_or(|uid| self.admin.observer().traffic.serves(uid));
+        (route.url.is_some() || (is_up() && has_sender)).then_some((result.map(drop), uid))
     }
 
-    /// Returns the nodes of a zone that can have clients, those without a fault first.
-    fn nodes_in(&self, zone: &str) -> impl Iterator<Item = usize> {
+    /// Returns the nodes of a zone that pass the health checks of a load balancer.
+    fn balanced_nodes(&self, zone: &str) -> Vec<usize> {
         let all = self.admin.model.application.nodes.iter().enumerate();
-        let mut nodes =
-            Vec::from_iter(all.filter(|(_, it)| it.zone().unwrap_or_default() == zone).map(|(node, _)| node));
-        let state = lock(&self.state);
-        nodes.sort_by_key(|node| state.touched_ns.get(node));
-        nodes.into_iter().filter(|node| self.has_clients(*node))
+        let nodes = all.filter(|(_, it)| it.zone().unwrap_or_default() == zone).map(|(node, _)| node);
+        let is_healthy = |node: &usize| {
+            let is_ready = !lock(&self.state).unready_ns.contains_key(node);
+            is_ready && self.is_up(*node) && !self.is_cut_off(&Origin::Node(*node), self.world.now_ns())
+        };
+        nodes.filter(is_healthy).collect()
     }
 
-    /// Returns whether a node works well enough to run a client. After a reboot, it first needs its rules.
-    fn has_clients(&self, node: usize) -> bool {
+    /// Returns whether pods could be on a node: it is neither drained nor deleted, and they have not been evicted.
+    fn has_pods(&self, node: usize) -> bool {
+        let name = &self.admin.model.application.nodes[node].name;
+        let evicted_ns =
+            lock(&self.state).unready_ns.get(&node).map(|ns| ns + self.hosts().toleration.as_nanos() as Ns);
+        let exists = lock(&self.view).caches.get::<Node>("", name).is_some();
+        exists
+            && evicted_ns.is_none_or(|evicted_ns| self.world.now_ns() < evicted_ns)
+            && !self.admin.observer().traffic.without_clients.contains(name)
+    }
+
+    /// Returns whether a node runs. After a reboot, it has neither pods nor clients before it has its rules.
+    fn is_up(&self, node: usize) -> bool {
         let host = self.hosts().nodes[node];
-        let is_down = self.admin.observer().traffic.down.contains(&self.admin.model.application.nodes[node].name);
-        !is_down && self.is_running(host) && !self.world.redirects(host).0.is_empty()
+        let is_running = self.is_running(host);
+        let mut state = lock(&self.state);
+        if is_running && state.booting.contains(&node) && !self.world.redirects(host).0.is_empty() {
+            state.booting.remove(&node);
+        }
+        is_running && !state.booting.contains(&node)
     }
 
-    fn pod_on(&self, node: usize, workload: usize) -> Option<IpAddr> {
+    /// Returns the UID and the address of each pod of a workload whose program runs on a node.
+    fn pods_on(&self, node: usize, workload: usize) -> Vec<(String, IpAddr)> {
         let name = &self.admin.model.application.nodes[node].name;
         let observer = self.admin.observer();
-        let mut ready = observer.replicas().filter(|it| it.workload == workload && it.counts);
-        ready.find(|it| controllers::pod::node(&it.pod) == name)?.pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()
+        let pods = observer.replicas().filter(|it| it.workload == workload).map(|it| &it.pod);
+        let runs = |pod: &&Arc<Pod>| {
+            controllers::pod::node(pod) == name
+                && controllers::pod::is_active(pod)
+                && observer.traffic.serves(pod.uid())
+        };
+        let addressed =
+            |pod: &Arc<Pod>| Some((pod.uid().to_owned(), pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?));
+        pods.filter(runs).filter_map(addressed).collect()
     }
 
     fn is_running(&self, host: HostId) -> bool {
@@ -244,6 +342,10 @@ impl Session {
     fn hosts(&self) -> &ClientHosts {
         self.hosts.get().expect("clients start after the installation")
     }
+}
+
+fn in_turn<T>(mut all: Vec<T>, turn: usize) -> Option<T> {
+    Some(all.swap_remove(turn.checked_rem(all.len())?))
 }
 
 /// Calls the addresses of a name in turn, since a headless Service has one for each pod.

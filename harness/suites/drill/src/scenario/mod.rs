@@ -29,7 +29,7 @@ use api::core::v1::{Node, PersistentVolumeClaim};
 use api::storage::v1::{StorageClass, VolumeAttachment};
 use api::{ObjectExt, is_node_ready};
 use client::{Client, ClientConfig, Informers};
-use record::{ApplicationHistory, Broken, Ns, STUCK_NS, TimedChange, Unproven};
+use record::{ApplicationHistory, Broken, Ns, STUCK_NS, TakenStep, TimedChange, Unproven};
 use rt::lock;
 use rt::task::BoxFuture;
 use rt::time::{Instant, sleep};
@@ -42,8 +42,10 @@ use view::View;
 
 /// Maximum time for nodes to become ready. The users of a base let some join late.
 const MAX_BOOT: Duration = Duration::from_secs(120);
-/// Maximum time after both phases. It ends a trial whose pods are replaced forever.
+/// Maximum time that steps may take after the fault phase, besides the pauses of drains.
 const MAX_OVERTIME: Duration = Duration::from_secs(3_600);
+/// The time before the end in which the application counts as at rest.
+const REST_MS: u64 = record::CONVERGE_NS / 1_000_000;
 
 /// Prepares the application of a trial.
 pub fn prepare(world: World, application: &record::Application, api: ClientConfig) -> Arc<dyn simulated::Application> {
@@ -91,8 +93,15 @@ struct State {
     has_lost_nodes: bool,
     /// The Services and Ingresses that no client may call, by name.
     unreachable: BTreeMap<String, Unproven>,
-    /// For each node that has had a fault, the end of the last one.
-    touched_ns: BTreeMap<usize, Ns>,
+    taken: Vec<TakenStep>,
+    /// The end of the last step.
+    healed_ms: u64,
+    /// For each node that has been cut off from everything, the last time that it was.
+    isolated_ns: BTreeMap<usize, Ns>,
+    /// For each node that is not ready, the time since which that is so.
+    unready_ns: BTreeMap<usize, Ns>,
+    /// The nodes that have lost their power, and have not had rules since.
+    booting: BTreeSet<usize>,
     /// For each Service, the last time at which the agent of an endpoint did not run.
     agent_stopped_ns: BTreeMap<usize, Ns>,
 }
@@ -131,13 +140,6 @@ impl Session {
     fn now_ms(&self) -> u64 {
         self.admin.observer().now_ms()
     }
-
-    fn is_over(&self) -> bool {
-        let is_true = lock(&self.view).are_eventual_conditions_true();
-        let observer = self.admin.observer();
-        lock(&self.state).done.len() == self.changes.len()
-            && (observer.is_stalled() || (observer.is_settled() && is_true))
-    }
 }
 
 impl simulated::Application for Session {
@@ -154,6 +156,14 @@ impl simulated::Application for Session {
 
     fn stored(&self, changes: &[(&str, Option<&str>)]) {
         let changes = lock(&self.view).apply(changes, &mut self.admin.observer());
+        for node in changes.iter().filter_map(client::Change::new::<Node>) {
+            let Some(index) = self.admin.model.application.nodes.iter().position(|it| it.name == node.name()) else {
+                continue;
+            };
+            let unready_ns = &mut lock(&self.state).unready_ns;
+            let since_ns = unready_ns.remove(&index).unwrap_or(self.world.now_ns());
+            unready_ns.extend((!is_node_ready(&node)).then_some((index, since_ns)));
+        }
         crate::cluster::show(&self.world, &self.admin.observer, &changes);
     }
 
@@ -168,8 +178,9 @@ impl simulated::Application for Session {
         let mut observer = self.admin.observer();
         let mut state = lock(&self.state);
         state.has_faults = disruption.has_faults;
-        state.touched_ns.values_mut().for_each(|until_ns| *until_ns = self.world.now_ns().min(*until_ns));
-        state.touched_ns.extend(disruption.touched.iter().map(|node| (*node as usize, Ns::MAX)));
+        state.isolated_ns.values_mut().for_each(|until_ns| *until_ns = self.world.now_ns().min(*until_ns));
+        state.isolated_ns.extend(disruption.isolated.iter().map(|node| (*node as usize, Ns::MAX)));
+        state.booting.extend(disruption.off.iter().map(|node| *node as usize));
         state.has_lost_nodes |= !down.is_empty();
         disruption.off.iter().for_each(|node| observer.containers_died(&nodes[*node as usize].name));
         observer.traffic.hung.clone_from(&disruption.hung);
@@ -209,7 +220,7 @@ impl simulated::Application for Session {
         })
     }
 
-    fn play(self: Arc<Self>, fault_phase: Duration, calm_phase: Duration) -> BoxFuture<'static, ()> {
+    fn play(self: Arc<Self>, fault_phase: Duration) -> BoxFuture<'static, ()> {
         {
             let mut view = lock(&self.view);
             let mut observer = self.admin.observer();
@@ -232,12 +243,30 @@ impl simulated::Application for Session {
                 sleep(TICK).await;
                 self.admin.observer().note_progress();
             }
-            self.admin.observer().write_off_nodes();
-            sleep(calm_phase).await;
-            while !self.is_over() && began.elapsed() < fault_phase + calm_phase + MAX_OVERTIME {
+            let pauses_ns: Ns = self.changes.iter().filter_map(|it| it.for_ns).sum();
+            let pauses = Duration::from_nanos(pauses_ns) * self.admin.model.application.nodes.len() as u32;
+            while lock(&self.state).done.len() < self.changes.len()
+                && began.elapsed() < fault_phase + pauses + MAX_OVERTIME
+            {
                 sleep(TICK).await;
             }
+            self.admin.observer().write_off_nodes();
+            let healed_ms = self.now_ms();
+            lock(&self.state).healed_ms = healed_ms;
         })
+    }
+
+    fn is_at_rest(&self) -> bool {
+        let (view, observer) = (lock(&self.view), self.admin.observer());
+        let now_ms = observer.now_ms();
+        let is_sound = || {
+            observer.is_settled()
+                && view.are_eventual_conditions_true()
+                && verdict::unsteady(&self.admin.model, &observer.courses, now_ms).next().is_none()
+                && lock(&self.callers).iter().all(|it| it.tally.failing_since(now_ms.saturating_sub(REST_MS)).is_none())
+                && dead_ends::find(&observer, &lock(&self.state).applied, &view.caches).is_empty()
+        };
+        observer.is_stalled() || is_sound()
     }
 
     fn finish(&self) -> ApplicationHistory {

@@ -12,13 +12,13 @@ use crate::workload::containers::Version;
 use api::ObjectExt;
 use api::core::v1::Pod;
 use api::patch::PatchKind;
-use client::Method;
+use client::{JSON, Method};
 use controllers::pod;
 use faults::{Ns, Target};
-use record::{Broken, TimedChange};
+use record::{Broken, TakenStep, TimedChange};
 use rt::lock;
 use rt::time::sleep;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,13 +27,29 @@ impl Session {
     pub(super) async fn take_step(self: Arc<Self>, change: TimedChange) {
         sleep(Duration::from_nanos(change.at_ns)).await;
         let result = match self.operations.get(&change.step) {
-            Some(operation) => self.perform(operation, &change).await,
+            Some(operation @ Operation::Drain { .. }) => self.perform(operation, &change).await,
+            Some(operation) => self.taking(&change.verb, &change.object, self.perform(operation, &change)).await,
             None => Err("the trial has no step with this id".to_owned()),
         };
         let at_ns = self.admin.observer().now_ms() * 1_000_000;
         let mut state = lock(&self.state);
         state.done.insert((change.step, change.at_ns));
         state.broken.extend(result.err().map(|why| failed(&change, at_ns, &why)));
+    }
+
+    /// Records the beginning and the end of some work.
+    async fn taking<T>(&self, verb: &str, object: &str, work: impl Future<Output = T>) -> T {
+        let from_ns = self.now_ms() * 1_000_000;
+        let step = TakenStep { verb: verb.to_owned(), object: object.to_owned(), from_ns, until_ns: Ns::MAX };
+        let index = {
+            let mut state = lock(&self.state);
+            state.taken.push(step);
+            state.taken.len() - 1
+        };
+        let result = work.await;
+        let until_ns = self.now_ms() * 1_000_000;
+        lock(&self.state).taken[index].until_ns = until_ns;
+        result
     }
 
     async fn perform(&self, operation: &Operation, change: &TimedChange) -> Result<(), String> {
@@ -53,6 +69,9 @@ impl Session {
                 lock(&self.state).applied.remove(path);
                 admin.delete(path).await
             }
+            Operation::DeleteOther { path } => {
+                admin.send(Method::DELETE, path, JSON, &json!({"propagationPolicy": "Background"})).await.map(drop)
+            }
             Operation::DeletePods { target } => {
                 for pod in self.pods(target)? {
                     admin
@@ -62,7 +81,15 @@ impl Session {
                 }
                 Ok(())
             }
-            Operation::Drain { target, for_ns } => self.drain(self.nodes(target)?, *for_ns).await,
+            Operation::Drain { target, for_ns } => {
+                for node in self.nodes(target)? {
+                    let drain = self.drain(&node, change.for_ns.or(*for_ns));
+                    if !self.taking(&change.verb, &node, drain).await.map_err(|error| error.to_string())? {
+                        break;
+                    }
+                }
+                Ok(())
+            }
         };
         result.map_err(|error| error.to_string())
     }
@@ -91,30 +118,29 @@ impl Session {
         }
     }
 
-    async fn drain(&self, nodes: Vec<String>, for_ns: Option<Ns>) -> Result<(), client::Error> {
+    /// Returns false if a pod does not leave.
+    async fn drain(&self, node: &str, for_ns: Option<Ns>) -> Result<bool, client::Error> {
         let admin = &self.admin;
-        for node in nodes {
-            admin.set_cordoned(&node, true).await?;
-            admin.observer().set_without_clients(Some(&node));
-            sleep(TICK).await;
-            let refusals = evict_all(admin, &node, &BTreeMap::new(), &mut Evictions::new(admin)).await;
-            if !refusals.is_empty() {
-                let obstacles = verdict::obstacles(self);
-                let defect = |(subject, refusal): (usize, Option<client::Error>)| {
-                    let cause = causes::of_refusal(&admin.observer(), subject, refusal.as_ref(), &obstacles);
-                    Defect::new(subject, Violation::DrainStuck, cause)
-                };
-                self.add_defects(refusals.into_iter().map(defect).collect());
-                break;
-            }
-            if let Some(for_ns) = for_ns {
-                sleep(Duration::from_nanos(for_ns)).await;
-                admin.observer().note_progress();
-                admin.set_cordoned(&node, false).await?;
-                admin.observer().set_without_clients(None);
-            }
+        admin.set_cordoned(node, true).await?;
+        admin.observer().set_clients(node, false);
+        sleep(TICK).await;
+        let refusals = evict_all(admin, node, &BTreeMap::new(), &mut Evictions::new(admin)).await;
+        if !refusals.is_empty() {
+            let obstacles = verdict::obstacles(self);
+            let defect = |(subject, refusal): (usize, Option<client::Error>)| {
+                let cause = causes::of_refusal(&admin.observer(), subject, refusal.as_ref(), &obstacles);
+                Defect::new(subject, Violation::DrainStuck, cause)
+            };
+            self.add_defects(refusals.into_iter().map(defect).collect());
+            return Ok(false);
         }
-        Ok(())
+        if let Some(for_ns) = for_ns {
+            sleep(Duration::from_nanos(for_ns)).await;
+            admin.observer().note_progress();
+            admin.set_cordoned(node, false).await?;
+            admin.observer().set_clients(node, true);
+        }
+        Ok(true)
     }
 
     fn add_defects(&self, defects: Vec<Defect>) {

@@ -1,6 +1,5 @@
 //! The results of one client's requests. Pure.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Failures in a row after which a client finds out whether all its requests fail. It asks again at each doubling.
@@ -16,6 +15,10 @@ pub(super) enum Reply {
         error: String,
         is_outage: bool,
     },
+    /// It failed on a node that is cut off from everything. Such a client is as lost as a replica there.
+    CutOff {
+        error: String,
+    },
     /// It failed only because of a limit of the simulator.
     Excluded,
     NoClient,
@@ -23,9 +26,8 @@ pub(super) enum Reply {
 
 #[derive(Default)]
 pub(super) struct Tally {
-    /// The number of successful requests, by their latency in milliseconds.
-    pub latencies: BTreeMap<u64, u64>,
-    pub failed: u64,
+    /// The time of each request, and its latency if it succeeded, both in milliseconds.
+    pub requests: Vec<(u64, Option<u64>)>,
     pub excluded: u64,
     pub streaks: Vec<Streak>,
 }
@@ -37,32 +39,40 @@ pub(super) struct Streak {
     pub error: String,
     pub is_outage: bool,
     pub is_open: bool,
+    is_cut_off: bool,
     length: u64,
     checked_length: u64,
 }
 
 impl Tally {
-    /// Adds a request. They must be added in the order in which they were sent.
-    pub(super) fn add(&mut self, sent_ms: u64, reply: Reply) {
+    /// Adds a request. They must be added in the order in which they were sent. One that does not count only shows
+    /// when failures end.
+    pub(super) fn add(&mut self, sent_ms: u64, reply: Reply, counts: bool) {
+        let is_cut_off = matches!(reply, Reply::CutOff { .. });
         if let Some(open) = self.open() {
             open.ms.end = sent_ms;
-            open.is_open = matches!(reply, Reply::Failed { .. });
+            open.is_open = if open.is_cut_off { is_cut_off } else { matches!(reply, Reply::Failed { .. }) };
         }
-        match reply {
-            Reply::Served { ms } => *self.latencies.entry(ms).or_default() += 1,
-            Reply::Excluded => self.excluded += 1,
-            Reply::NoClient => {}
-            Reply::Failed { error, is_outage } => {
-                self.failed += 1;
-                if let Some(open) = self.open() {
-                    open.length += 1;
-                    open.is_outage |= is_outage;
-                } else {
-                    let ms = sent_ms..sent_ms;
-                    self.streaks.push(Streak { ms, error, is_outage, is_open: true, length: 1, checked_length: 0 });
-                }
-            }
+        let (error, is_outage) = match reply {
+            Reply::Served { ms } => return self.requests.extend(counts.then_some((sent_ms, Some(ms)))),
+            Reply::Excluded => return self.excluded += u64::from(counts),
+            Reply::NoClient => return,
+            Reply::CutOff { error } => (error, false),
+            Reply::Failed { error, is_outage } => (error, is_outage),
+        };
+        self.requests.extend(counts.then_some((sent_ms, None)));
+        if let Some(open) = self.open() {
+            open.length += 1;
+            open.is_outage |= is_outage;
+        } else {
+            let ms = sent_ms..sent_ms;
+            self.streaks.push(Streak { ms, error, is_outage, is_open: true, is_cut_off, length: 1, checked_length: 0 });
         }
+    }
+
+    /// Returns the last failures, if there were any from this time on.
+    pub(super) fn failing_since(&self, since_ms: u64) -> Option<&Streak> {
+        self.streaks.last().filter(|it| it.is_open || it.ms.end > since_ms)
     }
 
     /// Returns whether the next request should be one of many, and then counts that as done.
@@ -88,13 +98,28 @@ impl Tally {
 mod tests {
     use super::*;
 
+    /// Returns the failed requests and the outage of a client that sends one each second: `+` is served, `-` fails, `!`
+    /// fails with all others, and `x` is cut off.
+    fn check(replies: &str) -> (usize, u64) {
+        let mut tally = Tally::default();
+        for (second, reply) in (0..).zip(replies.chars()) {
+            let reply = match reply {
+                '+' => Reply::Served { ms: 1 },
+                'x' => Reply::CutOff { error: String::new() },
+                _ => Reply::Failed { error: String::new(), is_outage: reply == '!' },
+            };
+            tally.add(second * 1_000, reply, true);
+        }
+        (tally.requests.iter().filter(|(_, latency)| latency.is_none()).count(), tally.outage_ms())
+    }
+
     #[test]
     fn only_a_confirmed_streak_is_an_outage_and_then_from_its_start() {
-        let mut tally = Tally::default();
-        for (second, reply) in (0..).zip("+--+--!-+".chars()) {
-            let failed = Reply::Failed { error: String::new(), is_outage: reply == '!' };
-            tally.add(second * 1_000, if reply == '+' { Reply::Served { ms: 1 } } else { failed });
-        }
-        assert_eq!((tally.failed, tally.outage_ms()), (6, 4_000));
+        assert_eq!(check("+--+--!-+"), (6, 4_000));
+    }
+
+    #[test]
+    fn the_failures_of_a_client_that_is_cut_off_count_but_are_no_outage() {
+        assert_eq!(check("+xxx!+"), (4, 1_000));
     }
 }

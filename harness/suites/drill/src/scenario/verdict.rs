@@ -1,6 +1,6 @@
 //! Judges a scenario's run by the rules of drills, and returns its measurements for the record.
 
-use super::{Session, State, assumptions, dead_ends, requests, steps};
+use super::{REST_MS, Session, State, assumptions, dead_ends, requests, steps};
 use crate::causes::{self, Evidence};
 use crate::course::{Cause, Course, Defect, Run};
 use crate::input::Operation;
@@ -10,11 +10,14 @@ use crate::trials::Trial;
 use crate::workload::Model;
 use api::core::v1::{Event, Node};
 use faults::Ns;
-use record::{ApplicationHistory, Broken, Measure, Unproven, UnprovenCause};
+use record::{ApplicationHistory, Broken, Measure, TakenStep, Unproven, UnprovenCause};
 use rt::lock;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MS_NS: u64 = 1_000_000;
+
+/// Maximum number of events in a record.
+const MAX_EVENTS: usize = 5_000;
 
 /// Returns the cause for each workload that is not complete.
 pub(super) fn obstacles(session: &Session) -> BTreeMap<usize, Cause> {
@@ -39,12 +42,19 @@ pub(super) fn history(session: &Session) -> ApplicationHistory {
         return history;
     }
     let end_ns = run.duration_ms * MS_NS;
+    history.steps =
+        state.taken.iter().map(|it| TakenStep { until_ns: it.until_ns.min(end_ns), ..it.clone() }).collect();
+    let events = std::mem::take(&mut session.admin.observer().events).into_iter().filter(|(_, it)| !it.is_fault);
+    history.events = events.take(MAX_EVENTS).map(|(_, it)| (it.at_ms * MS_NS, it.text)).collect();
     let unfinished = session.changes.iter().filter(|it| !state.done.contains(&(it.step, it.at_ns)));
     history.broken.extend(view.broken(run.duration_ms));
     history.broken.extend(unfinished.map(|it| steps::failed(it, end_ns, "it never ends")));
     let callers = lock(&session.callers);
     let is_called = |subject: usize| {
-        callers.iter().any(|it| it.route.url.is_none() && model.workloads.len() + it.route.service == subject)
+        callers
+            .iter()
+            .map(|it| &it.client.route)
+            .any(|it| it.url.is_none() && model.workloads.len() + it.service == subject)
     };
     history.broken.extend(unmeasured(model, &run, &is_called));
     let cause = if state.has_faults { UnprovenCause::LastingFault } else { UnprovenCause::Application };
@@ -58,11 +68,15 @@ pub(super) fn history(session: &Session) -> ApplicationHistory {
             course.wanted,
             obstacle.text
         );
-        if course.last() < course.wanted || excluded.contains(&subject) {
-            let is_meant = model.workloads[subject].is_broken(session.admin.observer().version_of(subject));
-            let cause = if state.has_faults || is_meant { cause } else { UnprovenCause::Unexplained };
-            history.unproven.push(Unproven { subject: name, obstacle, cause });
-        }
+        let is_meant = model.workloads[subject].is_broken(session.admin.observer().version_of(subject));
+        let cause = if state.has_faults || is_meant { cause } else { UnprovenCause::Unexplained };
+        history.unproven.push(Unproven { subject: name, obstacle, cause });
+    }
+    for subject in unsteady(model, &run.courses, run.duration_ms).filter(|it| !run.obstacles.contains_key(it)) {
+        let name = model.subject(subject).to_string();
+        let obstacle = format!("{name} keeps losing replicas, and has lacked some in the last {} s", REST_MS / 1_000);
+        let is_ignored = judge::limits(model, &run.case, subject).ignore;
+        history.unproven.extend((!is_ignored).then_some(Unproven { subject: name, obstacle, cause }));
     }
     history.unproven.extend(state.unreachable.values().cloned());
     let measured: Vec<_> = (0..run.courses.len()).filter(|it| run.courses[*it].replicas > 0).collect();
@@ -71,12 +85,23 @@ pub(super) fn history(session: &Session) -> ApplicationHistory {
     history
         .measures
         .extend(measured.into_iter().flat_map(|subject| measures(model, &run, subject, is_called(subject))));
-    requests::judge(model, &run, &callers, cause, &mut history);
-    let mut dead_ends = dead_ends::find(model, &run.courses, state.applied.values(), &view.caches);
+    requests::judge(model, &run, &callers, (state.healed_ms, cause), &mut history);
+    let mut dead_ends = dead_ends::find(&session.admin.observer(), &state.applied, &view.caches);
     dead_ends.retain(|new| history.unproven.iter().all(|it| it.subject != new.subject));
     history.unproven.extend(dead_ends);
     history.counts.extend(model.subjects().zip(&run.courses).map(|(subject, course)| counts(subject, course)));
     history
+}
+
+/// Returns the workloads that have lacked replicas in the last [`REST_MS`].
+pub(super) fn unsteady(model: &Model, courses: &[Course], now_ms: u64) -> impl Iterator<Item = usize> {
+    (0..model.workloads.len()).filter(move |it| {
+        let course = &courses[*it];
+        let has_changed = course.ready.last().is_some_and(|(at_ms, _)| at_ms + REST_MS > now_ms);
+        model.is_judged(*it)
+            && has_changed
+            && course.shortages(now_ms).last().is_some_and(|it| it.end + REST_MS > now_ms)
+    })
 }
 
 /// Returns the failures by the rules of drills, each with the time at which it began.
@@ -241,11 +266,15 @@ fn measures(model: &Model, run: &Run, subject: usize, is_called: bool) -> Vec<Me
         ns: ms * MS_NS,
         is_open,
     };
-    let outage = measure("outage", course.outage_ms(run.duration_ms), course.last() == 0);
     if subject >= model.workloads.len() {
+        let outage = measure("outage", course.outage_ms(run.duration_ms), course.last() == 0);
         let degraded_ms = if is_called { 0 } else { course.degraded_ms(run.duration_ms) };
         return vec![outage, measure("some requests fail", degraded_ms, false)];
     }
+    // A workload that a step has deleted or scaled to zero has no outage.
+    let outages = course.periods_short_of(1, run.duration_ms);
+    let outage =
+        measure("outage", outages.iter().map(|it| it.end - it.start).sum(), course.last() < course.wanted.min(1));
     let longest_ms = course.longest_shortage_ms(run.duration_ms);
     let has_service = run.courses[model.workloads.len()..].iter().any(|it| it.workloads.contains(&subject));
     [measure("time to heal", longest_ms, course.heal_ms().is_none())]

@@ -2,10 +2,10 @@
 
 use crate::input::Condition;
 use crate::observer::Observer;
-use crate::workload::containers::parse_image;
-use crate::workload::{Kind, Model};
+use crate::workload::Kind;
 use api::Object;
 use api::apps::v1::DaemonSet;
+use api::batch::v1::Job;
 use api::codec::Decode;
 use api::core::v1::{Event, Node, PersistentVolume, PersistentVolumeClaim, Pod, Service};
 use api::discovery::v1::EndpointSlice;
@@ -68,8 +68,22 @@ impl View {
             }
             follow!(Pod, Node, Service, EndpointSlice, DaemonSet);
             follow!(StorageClass, PersistentVolume, PersistentVolumeClaim, VolumeAttachment);
-            if resource.is::<Event>() {
-                self.follow::<Event>(namespace, name, json.filter(|it| it.contains(r#""type":"Warning""#)));
+            // A CronJob never stops making progress.
+            if resource.is::<Job>()
+                && let Some(job) = self.follow::<Job>(namespace, name, json).and_then(|it| it.new::<Job>())
+                && job.metadata.owner_references.is_none()
+            {
+                observer.note_progress();
+            }
+            if resource.is::<Event>()
+                && let Some(change) =
+                    self.follow::<Event>(namespace, name, json.filter(|it| it.contains(r#""type":"Warning""#)))
+                && let (None, Some(event)) = (change.old::<Event>(), change.new::<Event>())
+                && observer.model.workloads.iter().any(|it| it.subject.namespace == namespace)
+            {
+                let [kind, name, message] = [&event.involved_object.kind, &event.involved_object.name, &event.message]
+                    .map(|it| it.as_deref().unwrap_or_default());
+                observer.note(None, format!("warning about {kind} {name}: {message}"));
             }
             let model = observer.model.clone();
             let is_it = |it: &crate::application::Manifest| {
@@ -104,10 +118,7 @@ impl View {
             replicas.into_iter().for_each(|replicas| observer.resize(index, replicas));
         }
         match object {
-            Some(mut object) => {
-                restore_images(&mut object, &observer.model);
-                self.objects.insert(path.clone(), object)
-            }
+            Some(object) => self.objects.insert(path.clone(), object),
             None => self.objects.remove(&path),
         };
         if self.has_begun {
@@ -156,15 +167,5 @@ impl View {
                 text: format!("{}: {} {why}{ending}", condition.subject, condition.title()),
             })
         })
-    }
-}
-
-/// Gives the containers of a workload the images that the user wrote.
-fn restore_images(object: &mut Value, model: &Model) {
-    let pointer = if object["kind"] == "Pod" { "/spec/containers" } else { "/spec/template/spec/containers" };
-    for container in object.pointer_mut(pointer).and_then(Value::as_array_mut).into_iter().flatten() {
-        let Some((index, version)) = container["image"].as_str().and_then(parse_image) else { continue };
-        let written = model.workloads[index].at(version).pod.containers.iter().find(|it| container["name"] == *it.name);
-        container["image"] = written.and_then(|it| it.image.clone()).into();
     }
 }

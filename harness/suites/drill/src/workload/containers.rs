@@ -1,20 +1,23 @@
-//! Rewrites pod templates for hollow containers.
+//! Prepares pod templates for hollow containers.
 //!
-//! Fields that decide placement and timing are kept, and those that only the application's code would read are dropped,
-//! unless that code runs.
-//! The image encodes the workload and its version, which identifies each pod.
+//! A template stays as it is written, but for the parts that run inside a container: probes and hooks ask the model of
+//! its program. An annotation names the workload and the version of each pod, and a variable tells its containers.
 
 use super::{Model, Workload};
-use crate::application::{Manifest, VERSION};
-use api::codec::Encode;
-use api::core::v1::{Container, ExecAction, Lifecycle, LifecycleHandler, Pod, PodSpec, Probe, Volume};
-use serde_json::Value;
+use crate::application::{Manifest, REPLICA, VERSION};
+use api::ObjectExt;
+use api::codec::{Decode, Encode};
+use api::core::v1::{Container, ExecAction, Lifecycle, LifecycleHandler, Pod, PodSpec, Probe};
+use serde_json::{Value, json};
 use why::evidence::undeclared_port;
 
-/// The user of all images. It is not root, so that `runAsNonRoot` holds.
-const IMAGE_USER: i64 = 65_534;
+/// The variable of a container with the annotation [`REPLICA`] of its pod.
+pub(crate) const REPLICA_VARIABLE: &str = "SEATRIAL_REPLICA";
 
-/// The version of a workload's image.
+/// The first word of the command of a readiness probe.
+pub(crate) const READINESS: &str = "readiness";
+
+/// The version of a workload's pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Version {
     First,
@@ -44,78 +47,90 @@ impl Version {
     }
 }
 
-/// Returns the number of the workload and the version that an image names.
-pub(crate) fn parse_image(image: &str) -> Option<(usize, Version)> {
-    let mut numbers = image.strip_prefix("drill/")?.split([':', '/']).map(|it| it.parse::<usize>().ok());
-    let (workload, number) = numbers.next()?.zip(numbers.next()?)?;
+/// Returns the number of the workload and the version that a value of [`REPLICA`] names.
+pub(crate) fn parse_replica(value: &str) -> Option<(usize, Version)> {
+    let (workload, number) = value.split_once('/')?;
+    let number: usize = number.parse().ok()?;
     let version = NAMED_VERSIONS.get(number).copied().unwrap_or_else(|| Version::Later(number - NAMED_VERSIONS.len()));
-    Some((workload, version))
+    Some((workload.parse().ok()?, version))
+}
+
+/// Returns the number of a pod's workload, and its version.
+pub(crate) fn replica_of(pod: &Pod) -> Option<(usize, Version)> {
+    parse_replica(pod.annotations().get(REPLICA)?)
 }
 
 /// Returns an object of a workload with hollow containers of a version.
 pub(crate) fn hollow_object(model: &Model, manifest: &Manifest, index: usize, version: Version) -> Value {
-    let (spec, number) = (model.workloads[index].at(version).pod.clone(), version.number());
-    let image = |own: &str| match own.rsplit('/').next().filter(|_| model.is_scenario) {
-        // Users see these pods with kubectl.
-        Some(name) => format!("drill/{index}/{number}/{name}"),
-        None => format!("drill/{index}:{number}"),
-    };
-    let spec = if model.application.runs_code { with_images(spec, image) } else { hollow_pod(spec, image) };
+    let (mut spec, number) = (model.workloads[index].at(version).pod.clone(), version.number());
+    // A new release has to pull its images.
+    for container in containers(&mut spec).filter(|_| matches!(version, Version::Next | Version::Broken)) {
+        container.image = container.image.as_ref().and_then(|it| Some(format!("v{number}/{}", it.rsplit('/').next()?)));
+    }
+    with_pod(model, manifest, spec, &format!("{index}/{number}"))
+}
+
+/// Returns a Job or CronJob that is no workload, with hollow containers.
+pub(crate) fn hollow_job(model: &Model, manifest: &Manifest) -> Value {
+    let pod = Pod::from_value(&json!({"spec": manifest.template()["spec"]}));
+    with_pod(model, manifest, pod.ok().and_then(|it| it.spec).unwrap_or_default(), "job")
+}
+
+fn with_pod(model: &Model, manifest: &Manifest, mut spec: PodSpec, replica: &str) -> Value {
+    if !model.application.runs_code {
+        make_hollow(&mut spec);
+    }
+    if !model.is_scenario {
+        // Only code would read them, and drills start thousands of pods.
+        (spec.automount_service_account_token, spec.enable_service_links) = (Some(false), Some(false));
+    }
+    let source = json!({"fieldRef": {"apiVersion": "v1", "fieldPath": format!("metadata.annotations['{REPLICA}']")}});
+    let variable = json!({"name": REPLICA_VARIABLE, "valueFrom": source});
+    for container in containers(&mut spec) {
+        container.env.get_or_insert_default().extend(serde_json::from_value(variable.clone()).ok());
+    }
+    spec.security_context.iter_mut().for_each(|it| it.sysctls = None);
     let pod = Pod { spec: Some(spec), ..Pod::default() };
     let mut object = manifest.object.clone();
     if let Some(template) = object.pointer_mut(manifest.template_pointer()) {
         template["spec"] = pod.to_value()["spec"].take();
+        template["metadata"]["annotations"][REPLICA] = replica.into();
     }
     object
 }
 
-fn hollow_pod(mut pod: PodSpec, image: impl Fn(&str) -> String) -> PodSpec {
-    let is_claim = |it: &Volume| it.persistent_volume_claim.is_some() || it.ephemeral.is_some();
-    let (claims, dropped): (Vec<_>, Vec<_>) = pod.volumes.take().into_iter().flatten().partition(is_claim);
-    for container in pod.init_containers.iter_mut().flatten().chain(&mut pod.containers) {
-        hollow_container(container, &dropped);
-    }
-    PodSpec {
-        volumes: Some(claims),
-        automount_service_account_token: Some(false),
-        enable_service_links: Some(false),
-        active_deadline_seconds: None,
-        os: None,
-        ..with_images(pod, image)
-    }
+fn containers(pod: &mut PodSpec) -> impl Iterator<Item = &mut Container> {
+    pod.init_containers.iter_mut().flatten().chain(&mut pod.containers)
 }
 
-fn with_images(mut pod: PodSpec, image: impl Fn(&str) -> String) -> PodSpec {
-    for container in pod.init_containers.iter_mut().flatten().chain(&mut pod.containers) {
-        container.image = Some(image(container.image.as_deref().unwrap_or_default()));
+fn make_hollow(pod: &mut PodSpec) {
+    pod.os = None;
+    for volume in pod.volumes.iter_mut().flatten().filter(|it| it.host_path.is_some()) {
+        (volume.host_path, volume.empty_dir) = (None, Some(<_>::default()));
     }
-    let security = pod.security_context.get_or_insert_default();
-    security.run_as_user.get_or_insert(IMAGE_USER);
-    security.sysctls = None;
-    pod
-}
-
-fn hollow_container(container: &mut Container, dropped: &[Volume]) {
-    // A probe of an undeclared port name has no result. A container starts out alive, but neither started nor ready.
-    container.liveness_probe = hollow_probe(container, container.liveness_probe.as_ref(), "true");
-    container.startup_probe = hollow_probe(container, container.startup_probe.as_ref(), "false");
-    container.readiness_probe = hollow_probe(container, container.readiness_probe.as_ref(), "false");
-    container.lifecycle = pre_stop_seconds(container).map(sleep_before_stop);
-    if let Some(mounts) = &mut container.volume_mounts {
-        mounts.retain(|mount| dropped.iter().all(|volume| volume.name != mount.name));
-        mounts.iter_mut().for_each(|mount| (mount.sub_path, mount.sub_path_expr) = (None, None));
-    }
-    // Hollow nodes have no huge pages.
-    for amounts in container.resources.iter_mut().flat_map(|it| [&mut it.requests, &mut it.limits]).flatten() {
-        amounts.retain(|resource, _| !resource.starts_with("hugepages-"));
+    for container in containers(pod) {
+        // A probe of an undeclared port name has no result. A container starts out alive, but neither started nor
+        // ready.
+        container.liveness_probe = hollow_probe(container, container.liveness_probe.as_ref(), "liveness", "true");
+        container.startup_probe = hollow_probe(container, container.startup_probe.as_ref(), "startup", "false");
+        container.readiness_probe = hollow_probe(container, container.readiness_probe.as_ref(), READINESS, "false");
+        container.lifecycle = pre_stop_seconds(container).map(sleep_before_stop);
+        // Hollow nodes have no huge pages.
+        for amounts in container.resources.iter_mut().flat_map(|it| [&mut it.requests, &mut it.limits]).flatten() {
+            amounts.retain(|resource, _| !resource.starts_with("hugepages-"));
+        }
     }
 }
 
 /// Returns a probe with the same timing that checks a hollow container, or runs `fallback` if its port is undeclared.
-fn hollow_probe(container: &Container, probe: Option<&Probe>, fallback: &str) -> Option<Probe> {
+fn hollow_probe(container: &Container, probe: Option<&Probe>, name: &str, fallback: &str) -> Option<Probe> {
     let probe = probe?;
-    let command = if undeclared_port(container, probe).is_some() { fallback } else { "ready" };
-    let exec = Some(ExecAction { command: Some(vec![command.to_owned()]) });
+    let command: &[&str] = match undeclared_port(container, probe) {
+        Some(_) => &[fallback],
+        None if probe.tcp_socket.is_some() => &[name, "listening"],
+        None => &[name, "ready"],
+    };
+    let exec = Some(ExecAction { command: Some(command.iter().copied().map(str::to_owned).collect()) });
     Some(Probe { exec, http_get: None, tcp_socket: None, grpc: None, ..probe.clone() })
 }
 

@@ -26,7 +26,7 @@ spec:
         - {name: proxy, image: envoy, restartPolicy: Always, startupProbe: {grpc: {port: 15021}}}
       containers:
         - name: db
-          image: hollow/missing
+          image: db
           imagePullPolicy: Never
           envFrom: [{secretRef: {name: absent}}]
           resources: {limits: {memory: 1Gi, hugepages-2Mi: 64Mi, nvidia.com/gpu: 1}}

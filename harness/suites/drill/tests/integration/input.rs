@@ -79,6 +79,10 @@ fn a_chart_gets_stand_ins_and_loses_what_cannot_run() {
         Service db
         Service web
         PodDisruptionBudget web
+        ConfigMap flags
+        ConfigMap web
+        Secret db
+        Secret tls
         StatefulSet db
         Deployment web
         Job migrate-00001
@@ -89,11 +93,12 @@ fn a_chart_gets_stand_ins_and_loses_what_cannot_run() {
         The application's code does not run, and neither do operators.
         The cluster runs Kubernetes 1.37, whose API the input is validated against.
         Containers start in 5 s and shut down in 1 s. Routing lags by 2 s.
+        Missing configuration is assumed to exist: ConfigMap flags, Secret tls.
         Missing objects have stand-ins: PriorityClass high, RuntimeClass sandbox, ServiceAccount web, StorageClass fast.
+        Fields that need other controllers or real hosts are left out: csi of Deployment web.
         Helm's tests and other hooks that no drill runs are left out: Pod test-connection.
         Hooks run as in Helm without --wait, and their Jobs succeed: Job migrate-00001.
         Kinds without an effect on drills are left out: APIService, CustomResourceDefinition.
-        Missing configuration is assumed to exist: ConfigMap flags, Secret tls.
         There is no load, so autoscalers only keep workloads in their range: web.
     "#]]
     .assert_eq(&describe(&application(read(HELM))));
@@ -112,6 +117,10 @@ fn a_snapshot_has_the_placement_and_the_load_of_other_namespaces() {
         Service db
         Service web
         PodDisruptionBudget web
+        ConfigMap flags
+        ConfigMap web
+        Secret db
+        Secret tls
         StatefulSet db
         Deployment web
         HorizontalPodAutoscaler web
@@ -124,8 +133,10 @@ fn a_snapshot_has_the_placement_and_the_load_of_other_namespaces() {
         The application's code does not run, and neither do operators.
         The cluster runs Kubernetes 1.37, whose API the input is validated against.
         Containers start in 5 s and shut down in 1 s. Routing lags by 2 s.
+        Missing configuration is assumed to exist: ConfigMap flags, ConfigMap web, Secret db, Secret tls.
         Missing objects have stand-ins: Namespace shop, ServiceAccount web.
         Other pods (1) take room on their nodes, but are neither moved nor preempted.
+        Fields that need other controllers or real hosts are left out: csi of Deployment web.
         There is no load, so autoscalers only keep workloads in their range: web.
     "#]]
     .assert_eq(&describe(&application(take(true))));
@@ -143,6 +154,10 @@ fn a_snapshot_needs_rights_only_in_its_namespace() {
         Service db
         Service web
         PodDisruptionBudget web
+        ConfigMap flags
+        ConfigMap web
+        Secret db
+        Secret tls
         StatefulSet db
         Deployment web
         HorizontalPodAutoscaler web
@@ -153,8 +168,10 @@ fn a_snapshot_needs_rights_only_in_its_namespace() {
         The cluster runs Kubernetes 1.37, whose API the input is validated against.
         Containers start in 5 s and shut down in 1 s. Routing lags by 2 s.
         The nodes are not those of the cluster, so its pods are scheduled again.
+        Missing configuration is assumed to exist: ConfigMap flags, ConfigMap web, Secret db, Secret tls.
         Missing objects have stand-ins: Namespace shop, PriorityClass high, RuntimeClass sandbox, ServiceAccount web, StorageClass fast, the volumes of PersistentVolumeClaim data-db-0.
         The snapshot lacks what its user may not list: nodes, persistentvolumes, pods of other namespaces, priorityclasses, runtimeclasses, storageclasses.
+        Fields that need other controllers or real hosts are left out: csi of Deployment web.
         There is no load, so autoscalers only keep workloads in their range: web.
     "#]].assert_eq(&describe(&application(take(false))));
 }
@@ -350,7 +367,7 @@ fn errors_in_settings_name_the_line() {
     ]
     .map(|text| read(WEB).unwrap().complete(&with_settings(text)).unwrap_err().0 + "\n");
     expect![[r#"
-        drill.toml:1: invalid TOML settings: unknown field `start`, expected one of `start_seconds`, `shutdown_delay_seconds`, `shutdown_seconds`, `routing_lag_seconds`, `strict`, `nodes`, `pods`, `timing`, `expect`, `accept`; the nearest is `start_seconds`
+        drill.toml:1: invalid TOML settings: unknown field `start`, expected one of `start_seconds`, `shutdown_delay_seconds`, `shutdown_seconds`, `routing_lag_seconds`, `strict`, `nodes`, `pods`, `timing`, `expect`, `accept`, `calls`; the nearest is `start_seconds`
         drill.toml:2: invalid TOML settings: must be at most 3600 seconds
         drill.toml:2: invalid TOML settings: invalid value: integer `0`, expected a nonzero u32
         drill.toml:2: 4000000006 nodes exceed the limit of 500; choose fewer with count or --nodes

@@ -18,7 +18,6 @@ impl Stage {
             off: (0..self.nodes.count()).filter(is_off).collect(),
             isolated: isolating.flat_map(|it| &it.hosts).filter_map(|host| host.node()).collect(),
             hung: lock(&self.nodes.hung).values().flatten().cloned().collect(),
-            touched: active.values().flat_map(|it| &it.hosts).filter_map(|host| host.node()).collect(),
             has_faults: !active.is_empty(),
         };
         drop(injector);

@@ -1,6 +1,8 @@
-//! A copy of the cluster's objects, for an application and for faults that target pods. It outlives all servers.
+//! A copy of the cluster's objects, for an application, for faults that target pods, and to see when the cluster is at
+//! rest. It outlives all servers.
 
 use crate::effects::Host;
+use crate::rest::{PODS, Rest};
 use crate::stage::Stage;
 use faults::{ContainerFault, FaultAction, Pods, Target};
 use record::{KeyValue, Observation, WatchEvent, object_json};
@@ -9,7 +11,6 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 const REGISTRY: &str = "/registry/";
-const PODS: &str = "/registry/core/pods/";
 
 #[derive(Default)]
 pub(crate) struct Mirror {
@@ -17,6 +18,13 @@ pub(crate) struct Mirror {
     objects: BTreeMap<String, String>,
     /// The UIDs of the pods that each fault has selected, by its id.
     selected: BTreeMap<u32, BTreeSet<String>>,
+    pub(super) rest: Rest,
+}
+
+impl Mirror {
+    pub(super) fn new(nodes: &[record::Place]) -> Self {
+        Self { rest: Rest::new(nodes.iter().map(|it| it.name.clone())), ..Self::default() }
+    }
 }
 
 impl Stage {
@@ -42,6 +50,7 @@ impl Stage {
         let Some(mirror) = &self.mirror else { return };
         let changes: Vec<_> = changes.filter(|(key, _)| key.starts_with(REGISTRY)).collect();
         for &(key, json) in &changes {
+            lock(mirror).rest.stored(self.world.now_ns(), key, json);
             match json {
                 Some(json) => lock(mirror).objects.insert(key.to_owned(), json.to_owned()),
                 None => lock(mirror).objects.remove(key),

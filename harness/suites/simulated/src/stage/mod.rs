@@ -7,6 +7,7 @@ mod clients;
 pub(crate) mod cloud;
 mod conformance;
 mod disruption;
+mod ending;
 mod inspection;
 mod mirror;
 mod nodes;
@@ -15,7 +16,7 @@ mod switches;
 mod tenants;
 
 use crate::addresses::{api_server, ip};
-use crate::application::{Application, ClientHosts};
+use crate::application::Application;
 use crate::archive::Archives;
 use crate::component;
 use crate::crowd::{Callers, Crowd, create_objects};
@@ -54,9 +55,6 @@ use workloads::cluster::{ADMINISTRATOR, Phases};
 use workloads::store::member_number;
 use workloads::{RecordedHistory, Recorder, RecorderEvent};
 
-/// Time for the probes' last attempts, once an application has healed or is stuck.
-const LAST_PROBES_NS: Ns = 20 * SECOND;
-
 /// Runs a trial in `world`. Returns the archived observations separately from the record.
 pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Outcome, Archives) {
     if crate::settings::draws_knobs(&trial) {
@@ -92,12 +90,10 @@ pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Out
     }
     let injector = stage.world.spawn("storm", Arc::clone(&stage).inject_faults());
     stage.world.spawn("sampler", Arc::clone(&stage).sample_periodically(trial.reordering));
-    if let Some(application) = stage.application.clone() {
-        stage.run_application(application, &trial).await;
-    }
-    stage.world.sleep_until_ns(stage.phases.get().ended_ns).await;
+    let differences = stage.run_to_end(&trial).await;
     injector.abort();
-    let (record, archives) = stage.collect(&trial);
+    let (mut record, archives) = stage.collect(&trial);
+    record.cluster.differences = differences;
     stage.clients.iter().for_each(|host| stage.world.kill(*host));
     let calls = stage.listed_calls();
     let inspections = stage.inspect().await;
@@ -119,7 +115,7 @@ pub(crate) struct Stage {
     pub(crate) clients: Vec<HostId>,
     pub(crate) nodes: Nodes,
     pub(crate) application: Option<Arc<dyn Application>>,
-    /// Kept only if the application or a fault needs it.
+    /// Kept only if the end of the trial or a fault depends on it.
     pub(crate) mirror: Option<Mutex<Mirror>>,
     /// The time from which the faults and the clients count: 0, or when the application was first ready.
     origin_ns: OnceLock<Ns>,
@@ -194,7 +190,7 @@ impl Stage {
             schedule: trial.schedule.clone(),
             first_program: first_program(trial),
             injector: Mutex::new(Injector::over()),
-            mirror: (targets_pods || application.is_some()).then(Mutex::default),
+            mirror: (targets_pods || config.has_open_end()).then(|| Mutex::new(Mirror::new(&nodes.places))),
             application,
             origin_ns: OnceLock::new(),
             phases: Live::new(Phases {
@@ -233,7 +229,7 @@ impl Stage {
         let origin_ns =
             *self.origin_ns.get_or_init(|| if self.application.is_some() { now_ns - now_ns % SECOND } else { 0 });
         let healed_ns = origin_ns + trial.schedule.healed_ns(self.config.faults_ns);
-        let ended_ns = if self.application.is_some() { faults::FOREVER_NS } else { healed_ns + trial.config.calm_ns };
+        let ended_ns = if self.config.has_open_end() { faults::FOREVER_NS } else { healed_ns + trial.config.calm_ns };
         self.phases.set(Phases { healed_ns, ended_ns, steps_ns: steps_ns(trial).map(|ns| origin_ns + ns).collect() });
         let mut schedule = trial.schedule.clone();
         schedule.faults.iter_mut().for_each(|fault| fault.postpone(origin_ns));
@@ -244,30 +240,6 @@ impl Stage {
         if let Some(host) = self.nodes.crowd {
             self.world.spawn_on(host, "crowd", create_objects(self.api_servers(), self.config.size()));
         }
-    }
-
-    /// Installs an application, and runs its steps. Sets the end of the trial, which depends on how it heals.
-    async fn run_application(&self, application: Arc<dyn Application>, trial: &Trial) {
-        let (world, observer) = (self.world.clone(), Arc::clone(&self.observer));
-        let hosts = ClientHosts {
-            outside: self.clients[0],
-            nodes: self.nodes.ids.clone(),
-            phases: self.phases.clone(),
-            log: Arc::new(move |text| lock(&observer).application_said(world.now_ns(), text)),
-        };
-        if Arc::clone(&application).install(hosts).await {
-            self.world.sleep_until_ns(self.world.now_ns().next_multiple_of(SECOND)).await;
-            self.begin(trial);
-            let fault_phase = Duration::from_nanos(self.phases.get().healed_ns - self.origin_ns());
-            application.play(fault_phase, Duration::from_nanos(trial.config.calm_ns)).await;
-        }
-        let now_ns = self.world.now_ns().next_multiple_of(SECOND);
-        let phases = self.phases.get();
-        self.phases.set(Phases {
-            healed_ns: phases.healed_ns.min(now_ns),
-            ended_ns: now_ns + LAST_PROBES_NS,
-            ..phases
-        });
     }
 
     /// Begins and ends faults on time.

@@ -79,8 +79,6 @@ pub(crate) struct Nodes {
     proxies: Vec<Arc<ProxyView>>,
     /// Number of requests that API servers served, per second of the trial.
     pub(crate) requests: Mutex<Vec<u64>>,
-    /// The maximum length and the longest wait of each queue, by process, component and queue.
-    queues: Mutex<BTreeMap<String, (u64, Ns)>>,
     /// Number of requests that each member's API server had served at the last count.
     counted: Mutex<Vec<u64>>,
     pub(crate) rules: Mutex<kernels::Rules>,
@@ -117,7 +115,7 @@ impl Nodes {
             UserWorkload::DiskPressure,
             UserWorkload::ScarceResources,
         ];
-        let has_files = shuts_down || config.runs_code() || need_files.into_iter().any(has);
+        let has_files = shuts_down || config.application.is_some() || need_files.into_iter().any(has);
         let files = has_files.then(|| Files::new(world, &ids));
         files.iter().filter(|_| has(UserWorkload::DiskPressure)).for_each(|files| files.shrink_disks());
         files.iter().filter(|_| has(UserWorkload::ScarceResources)).for_each(|files| files.use_cgroups());
@@ -144,7 +142,6 @@ impl Nodes {
             restarted: ids.iter().map(|_| Notify::new()).collect(),
             proxies: ids.iter().map(|_| Arc::default()).collect(),
             requests: Mutex::default(),
-            queues: Mutex::default(),
             rules: Mutex::default(),
             routes: Mutex::default(),
             audits: Mutex::default(),
@@ -238,11 +235,14 @@ impl Stage {
         config.api.encryption = crate::encryption::keys();
         config.access = Access::Vouched(Arc::new(self.nodes.credentials.clone()));
         config.api.advertise = suite::advertised(ip(Host::Member(member)));
-        if self.config.kind() == TrialKind::Conformance || self.config.runs_code() {
-            // Conformance tests check this setting, and pods need it to call the API.
+        if self.config.kind() == TrialKind::Conformance || self.application.is_some() {
+            // Conformance tests check this setting, and the pods of an application mount it.
             config.controllers.root_ca.set(suite::AUTHORITY.to_owned());
         }
-        config.endpoints = Some(Arc::new(|_, _| Arc::new(crate::metrics::ExternalMetrics)));
+        // The metric is that of the simulated users. It would scale an application's workloads too.
+        if self.application.is_none() {
+            config.endpoints = Some(Arc::new(|_, _| Arc::new(crate::metrics::ExternalMetrics)));
+        }
         let view = self.views[member as usize].clone();
         config.view = Arc::new(move |local| view.over(local));
         Some(config)
@@ -411,27 +411,7 @@ impl Stage {
             served += if total >= *before { total - *before } else { total };
             *before = total;
         }
-        let mut requests = lock(&self.nodes.requests);
-        requests.push(served);
-        if requests.len().is_multiple_of(QUEUE_SAMPLE_INTERVAL_S) {
-            self.sample_queues();
-        }
-    }
-
-    fn sample_queues(&self) {
-        let mut seen = lock(&self.nodes.queues);
-        for (number, running) in self.running.iter().enumerate() {
-            let Some(server) = lock(running).clone() else { continue };
-            // Queues measure waiting times with the clock of their process.
-            let components = self.world.look_as(self.members[number], || server.components());
-            for (component, view) in components.unwrap_or_default() {
-                for (queue, (length, oldest)) in view.queues {
-                    let oldest_ns = oldest.as_nanos().try_into().unwrap_or(Ns::MAX);
-                    let most = seen.entry(format!("s{}/{component}/{queue}", number + 1)).or_default();
-                    *most = (most.0.max(length), most.1.max(oldest_ns));
-                }
-            }
-        }
+        lock(&self.nodes.requests).push(served);
     }
 
     /// Returns the final state of the processes.
@@ -451,8 +431,6 @@ impl Stage {
                 end.caches.insert(name, Cached { prefixes, objects });
             }
         }
-        self.sample_queues();
-        end.queues.clone_from(&lock(&self.nodes.queues));
         for (node, (agent, proxy)) in (0..).zip(self.nodes.agents.iter().zip(&self.nodes.proxies)) {
             // A cloud's nodes run no proxy.
             if lock(agent).is_none() || self.nodes.cloud.is_some() {
@@ -471,9 +449,6 @@ impl Stage {
         end
     }
 }
-
-/// Interval between samples of the queues, in seconds. It can be long, because a stuck key stays queued for minutes.
-const QUEUE_SAMPLE_INTERVAL_S: usize = 5;
 
 /// Interval at which a flapping container changes between ready and unready.
 const FLAP_INTERVAL: Duration = Duration::from_secs(7);

@@ -1,0 +1,177 @@
+//! Tests the verdict itself: with damage that comes late or hides, and with generated scenarios.
+
+use crate::commands::Folder;
+use rt::random::Random;
+use std::fs;
+
+const HEAD: &str = "manifests = ['web.yaml']\ntopology = { servers = 1, nodes = 3, zones = 3 }\n";
+
+/// An application that follows the usual advice, so that no harmless step can make a request fail.
+const WEB: &str = "apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  replicas: 3
+  strategy: {rollingUpdate: {maxUnavailable: 0}}
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      containers:
+      - name: web
+        image: 'web:1'
+        imagePullPolicy: Always
+        envFrom: [{configMapRef: {name: web}}]
+        ports: [{name: http, containerPort: 80}]
+        readinessProbe: {httpGet: {port: 80}, periodSeconds: 2}
+        lifecycle: {preStop: {sleep: {seconds: 5}}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}
+---
+{apiVersion: v1, kind: ConfigMap, metadata: {name: web}, data: {MODE: fast}}
+---
+{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: web},
+  spec: {maxUnavailable: 1, selector: {matchLabels: {app: web}}}}
+";
+
+/// A pod that the Service selects, and that listens on another port.
+const STRAY: &str = "{apiVersion: v1, kind: Pod, metadata: {name: stray, labels: {app: web}},
+  spec: {containers: [{name: stray, image: stray, ports: [{containerPort: 9}]}]}}";
+
+const DEAD_WEBHOOK: &str = "{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingWebhookConfiguration,
+  metadata: {name: dead}, webhooks: [{name: dead.example.com, sideEffects: None, admissionReviewVersions: [v1],
+    clientConfig: {service: {name: gone, namespace: default}},
+    namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}},
+    rules: [{apiGroups: [''], apiVersions: [v1], operations: [CREATE], resources: [pods]}]}]}";
+
+const NO_EGRESS: &str = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed},
+  spec: {podSelector: {}, policyTypes: [Egress]}}";
+
+/// Steps after which something is wrong for good, each with what the report says about it.
+const HARMFUL: &[(&str, &str)] = &[
+    ("fault = 'node-proxy', target = 'n1'", "n1 is not ready"),
+    ("patch = 'service/web', with.spec.ports = [{ port = 80, '$patch' = 'delete' }, { port = 81 }]", "port 80"),
+    ("delete = 'cm/web'", "ConfigMap web"),
+    ("apply = 'webhook.yaml'", "dead.example.com"),
+    ("apply = 'stray.yaml'", "still fail"),
+    ("fault = 'container-slow', target = 'pod:app=web', delay = '4s'", "2 of 3 replicas"),
+];
+
+fn folder(name: &str) -> Folder {
+    let folder = Folder::new(name);
+    for (file, text) in [("web", WEB), ("stray", STRAY), ("webhook", DEAD_WEBHOOK), ("closed", NO_EGRESS)] {
+        fs::write(folder.0.join(format!("{file}.yaml")), text).unwrap();
+    }
+    folder
+}
+
+/// Returns a step that harms no user of [`WEB`], whatever else is going on. `number` makes its effect a new one.
+fn harmless_step(random: &mut Random, number: usize) -> String {
+    let node = random.range(1..4);
+    match random.below(7) {
+        0 => format!("scale = 'deployment/web', replicas = {}", random.range(3..7)),
+        1 => format!("patch = 'deployment/web', with.spec.template.metadata.labels.version = 'v{number}'"),
+        2 => format!("patch = 'configmap/web', with.data.MODE = 'mode{number}'"),
+        3 => format!("drain = 'n{node}', for = '{}s'", random.range(20..90)),
+        4 => format!("patch = 'node/n{node}', with.metadata.labels.rack = 'r{number}'"),
+        5 => format!("fault = 'link-delay', target = 'n{node}', delay = '5ms', for = '{}s'", random.range(5..90)),
+        _ => format!("fault = 'kill', target = 's1', for = '{}s'", random.range(1..15)),
+    }
+}
+
+/// Returns up to five harmless steps at any pace, and then the given one.
+fn steps(seed: u64, last: Option<&str>) -> String {
+    let mut random = Random::from_seed(seed);
+    let harmless: Vec<_> = (0..random.range(2..6) as usize).map(|number| harmless_step(&mut random, number)).collect();
+    let mut at = 0;
+    let steps = harmless.iter().map(String::as_str).chain(last).map(|step| {
+        at += 1 << random.below(8);
+        format!("{{ at = '{at}s', {step} }}")
+    });
+    format!("steps = [\n{}\n]\n", Vec::from_iter(steps).join(",\n"))
+}
+
+fn check_harmless_steps(name: &str, seeds: std::ops::Range<u64>) {
+    let folder = folder(name);
+    let ended = seeds.map(|seed| steps(seed, None)).map(|steps| (folder.scenario(&format!("{HEAD}{steps}")), steps));
+    let wrong = ended.filter(|(ended, _)| ended.code != Some(0)).map(|(ended, steps)| format!("{steps}{ended:?}\n\n"));
+    let wrong = String::from_iter(wrong);
+    assert!(wrong.is_empty(), "{wrong}");
+}
+
+/// Runs each scenario as it is, and with 15 more minutes of calm. Two of three end with a harmful step.
+fn check_idle_time(name: &str, seeds: std::ops::Range<u64>) {
+    let folder = folder(name);
+    let mut wrong = String::new();
+    for seed in seeds {
+        let harmful = HARMFUL.get(seed as usize % (HARMFUL.len() * 3 / 2)).map(|(step, _)| *step);
+        let text = format!("{HEAD}{}", steps(seed, harmful));
+        let [early, late] = [30, 930].map(|calm| folder.scenario(&format!("{text}time.calm_seconds = {calm}")));
+        if early.code != late.code || !matches!((harmful, early.code), (Some(_), Some(11 | 14)) | (None, Some(0))) {
+            wrong += &format!("{text}{early:?}\n{late:?}\n\n");
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong}");
+}
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn harmless_steps_pass_in_any_order_and_at_any_pace() {
+    check_harmless_steps("harmless", 0..4);
+}
+
+#[test]
+#[ignore = "nightly: needs time"]
+fn every_order_of_harmless_steps_passes() {
+    check_harmless_steps("harmless-all", 4..64);
+}
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn more_idle_time_changes_no_verdict() {
+    check_idle_time("idle", 0..1);
+}
+
+#[test]
+#[ignore = "nightly: needs time"]
+fn every_verdict_stays_with_more_idle_time() {
+    check_idle_time("idle-all", 1..19);
+}
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn lasting_damage_is_named_whatever_the_limits_allow() {
+    let folder = folder("damage");
+    let expect = "expect = [{ service = 'web', max_outage_seconds = 3000, max_failed_percent = 15 }]";
+    for (step, says) in HARMFUL {
+        let ended = folder.scenario(&format!("{HEAD}{expect}\nsteps = [{{ at = '100s', {step} }}]"));
+        assert!(matches!(ended.code, Some(11 | 14)) && ended.out.contains(says), "{step}: {ended:?}");
+    }
+}
+
+#[test]
+fn a_rolling_drain_passes_and_is_reported() {
+    let ended = folder("drain").scenario(&format!("{HEAD}steps = [{{ at = '10s', drain = 'nodes', for = '60s' }}]"));
+    assert!(ended.code == Some(0) && ended.out.contains("  drain "), "{ended:?}");
+}
+
+#[test]
+fn a_container_that_always_pulls_waits_for_the_registry() {
+    let text = "expect = [{ service = 'web', max_outage_seconds = 30 }]
+        steps = [
+          { at = '1s', fault = 'image-pull', target = 'nodes', for = '45s' },
+          { at = '2s', fault = 'container-crash', target = 'pods:app=web' },
+        ]";
+    let ended = folder("pull").scenario(&format!("{HEAD}{text}"));
+    assert!(ended.code == Some(11) && ended.out.contains("max_outage_seconds is 30"), "{ended:?}");
+}
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn a_workload_is_not_ready_without_the_service_that_it_needs() {
+    let folder = folder("calls");
+    fs::write(folder.0.join("web.yaml"), format!("{WEB}---\n{}", WEB.replace("web", "db"))).unwrap();
+    let text = "calls = [{ from = 'web', to = 'db', needed = true }]\nsteps = [{ at = '1s', apply = 'closed.yaml' }]";
+    let ended = folder.scenario(&format!("{HEAD}{text}"));
+    assert!(ended.code == Some(11) && ended.out.contains("did not reach a Service that they need"), "{ended:?}");
+}

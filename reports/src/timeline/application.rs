@@ -1,0 +1,57 @@
+//! The lanes of an application: its steps, its requests, and its ready replicas.
+
+use super::probes::{BARS, NAME_CHARACTERS, counts_lane, mark};
+use super::{Lane, Mark, Rows, STRIP, Sort, words};
+use crate::text::shortened;
+use record::{ApplicationHistory, Record, Requests, TakenStep};
+use std::cmp::Reverse;
+
+/// Maximum number of Services and Ingresses with a lane of requests, and of subjects with one of replicas.
+const MAX_SUBJECTS: usize = 8;
+
+/// Share of the timeline that a step takes at least, so that its label can be read.
+const MIN_WIDTH_DIVISOR: u64 = 40;
+
+pub(super) fn lanes(record: &Record) -> Vec<Lane> {
+    let Some(history) = &record.cluster.application else { return Vec::new() };
+    let mut requests = Vec::from_iter(&history.requests);
+    requests.sort_by_key(|it| Reverse(it.failed));
+    let requests = requests.into_iter().take(MAX_SUBJECTS).map(|it| requests_lane(record, it));
+    let mut counts = Vec::from_iter(history.counts.iter().filter(|(_, changes)| changes.iter().any(|it| it.1 > 0)));
+    counts.sort_by_key(|(_, changes)| (changes.len() == 1, changes.iter().map(|(_, ready)| *ready).min()));
+    let subjects = counts.into_iter().take(MAX_SUBJECTS).filter_map(|(subject, changes)| {
+        let suffix = if subject.starts_with("Service ") { "endpoints" } else { "pods" };
+        counts_lane(record, &name(subject, suffix), &format!("{subject}: "), changes)
+    });
+    steps(record, history).into_iter().chain(requests).chain(subjects).collect()
+}
+
+fn name(subject: &str, suffix: &str) -> String {
+    format!("{} {suffix}", shortened(subject.rsplit([' ', '/']).next().unwrap_or_default(), NAME_CHARACTERS))
+}
+
+fn steps(record: &Record, history: &ApplicationHistory) -> Option<Lane> {
+    let mut rows = Rows::new(4);
+    let marks = history.steps.iter().map(|TakenStep { verb, object, from_ns, until_ns }| {
+        let label = format!("{verb} {object}");
+        let step = mark(Sort::Step, words::OK, *from_ns, *until_ns, &label);
+        let until_ns = (from_ns + record.ended_ns / MIN_WIDTH_DIVISOR).max(*until_ns).min(record.ended_ns);
+        Mark { y: rows.place(*from_ns, until_ns) * STRIP, height: STRIP - 2, until_ns, label, ..step }
+    });
+    let marks = Vec::from_iter(marks);
+    (!marks.is_empty()).then(|| Lane { name: "steps".to_owned(), height: rows.used() * STRIP, marks })
+}
+
+/// Returns a lane on which an outage has the full height, and other failures the lower half.
+fn requests_lane(record: &Record, Requests { name: subject, failures, .. }: &Requests) -> Lane {
+    let height = BARS + BARS / 2;
+    let all =
+        Mark { height, ..mark(Sort::Request, "succeeded", 0, record.ended_ns, &format!("requests to {subject}")) };
+    let failed = failures.iter().map(|it| {
+        let own = if it.is_outage { height } else { height / 2 };
+        let text = format!("{subject}: {}", it.text);
+        Mark { y: height - own, height: own, ..mark(Sort::Request, "failed", it.from_ns, it.until_ns, &text) }
+    });
+    let suffix = if subject.starts_with("Ingress ") { "ingress" } else { "requests" };
+    Lane { name: name(subject, suffix), height, marks: [all].into_iter().chain(failed).collect() }
+}
