@@ -232,10 +232,12 @@ impl Record {
     }
 
     /// Returns whether a guarantee can fail this trial. A [tight](Guarantee::is_tight) one can if the faults are fixed,
-    /// or if the trial was shrunk for it.
+    /// or if the trial was shrunk for it. It never fails a trial that ends at rest, which asks its user's question.
     pub fn gates(&self, guarantee: Guarantee) -> bool {
+        let has_only_steps = self.config.rules.as_ref().is_some_and(|it| it.swarm.kinds.is_empty());
         !guarantee.is_tight()
             || self.config.kind().has_fixed_faults()
+            || (has_only_steps && !self.config.has_open_end())
             || self.repetition.as_ref().is_some_and(|it| it.fails == guarantee.to_string())
     }
 
