@@ -42,7 +42,7 @@ pub enum IdentityError {
     #[error("{0} is damaged; copy this one file from another server or a backup")]
     Damaged(String),
     /// A file is invalid, but its keys are also stored elsewhere.
-    #[error("{0} is damaged; {remedy} with the cluster's keys", remedy = Remedy::MoveFileAway)]
+    #[error("{0} is damaged, but the cluster has its keys; {remedy}", remedy = Remedy::MoveFileAway)]
     DamagedCopy(String),
     /// A file has a key that the other servers do not.
     #[error(

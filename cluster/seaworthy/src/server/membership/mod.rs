@@ -69,7 +69,7 @@ pub enum ClusterError {
     StoreMissing(String),
     /// One of several servers has lost its keys.
     #[error(
-        "{0} has been part of a cluster, but lacks its keys; {remedy} to fetch them", remedy = Remedy::GiveToken
+        "{0} has been part of a cluster, but lacks its keys; to fetch them, {remedy}", remedy = Remedy::GiveToken
     )]
     KeysMissing(String),
     /// The directory was restored or recovered and has not served yet, and the original cluster may be running.

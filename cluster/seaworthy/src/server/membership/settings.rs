@@ -121,8 +121,8 @@ mod tests {
             differences(&[("s1", &other), ("s2", &usual), ("s3", &older)]),
         ];
         expect![[r#"
-            s1: --disable is ingress, but not set on s2, s3; restart it with the same flags as the other servers, and --forget disable
-            s2: --disable is not set, but ingress on s1; restart it with the same flags as the other servers"#]]
+            s1: --disable is ingress, but not set on s2, s3; restart it with the same flags as the other servers [UseClusterSettings], and --forget disable
+            s2: --disable is not set, but ingress on s1; restart it with the same flags as the other servers [UseClusterSettings]"#]]
         .assert_eq(&Vec::from_iter(found.iter().flatten().map(Problem::to_string)).join("\n"));
     }
 }

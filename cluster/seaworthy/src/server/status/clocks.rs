@@ -40,7 +40,12 @@ mod tests {
 
     #[test]
     fn the_minority_is_reported_regardless_of_the_reference_clock() {
-        let expected = || expect!["s3: its clock is 3 hours behind those of s1, s2; correct the clock that is wrong"];
+        let expected = || {
+            expect![
+                "s3: its clock is 3 hours behind those of s1, s2; \
+                                   correct the clock that is wrong [CorrectClock]"
+            ]
+        };
         check(&[0, 1, -10_800], expected());
         check(&[10_800, 10_801, 0], expected());
     }
@@ -49,11 +54,17 @@ mod tests {
     fn without_a_majority_all_are_named() {
         check(
             &[0, 600],
-            expect!["s1, s2: the clock of s2 is 10 minutes ahead of that of s1; correct the clock that is wrong"],
+            expect![
+                "s1, s2: the clock of s2 is 10 minutes ahead of that of s1; \
+                     correct the clock that is wrong [CorrectClock]"
+            ],
         );
         check(
             &[0, 150, -150],
-            expect!["s1, s2, s3: the clock of s2 is 5 minutes ahead of that of s3; correct the clock that is wrong"],
+            expect![
+                "s1, s2, s3: the clock of s2 is 5 minutes ahead of that of s3; \
+                     correct the clock that is wrong [CorrectClock]"
+            ],
         );
     }
 

@@ -87,7 +87,11 @@ pub(super) fn of_cluster(
             problems.push(format!("{lag} entries behind; check its disk and network"));
         }
         if member.role == MemberRole::Learner {
-            problems.push(format!("has no vote yet; if that lasts, {}, {}", Remedy::CheckPeerPort, member.server.peer));
+            problems.push(format!(
+                "has no vote yet at {}; if that lasts, {}",
+                member.server.peer,
+                Remedy::CheckPeerPort
+            ));
         }
         for problem in problems {
             match grouped.iter_mut().find(|(known, _)| *known == problem) {
@@ -302,9 +306,9 @@ mod tests {
             0,
             |server| (server.id == 1).then_some(server),
             expect![[r#"
-            no majority: 1 of 3 voters answered; start the other servers, or run `seaworthy recover` if they are lost for good
-            s2: does not answer at s2:6443; start it, replace it, or remove it with `seaworthy member remove`
-            s3: does not answer at s3:6443; start it, replace it, or remove it with `seaworthy member remove`"#]],
+                no majority: 1 of 3 voters answered; start the other servers, or run `seaworthy recover` if they are lost for good [StartOrRecover]
+                s2: does not answer at s2:6443; start it, replace it, or remove it with `seaworthy member remove` [StartServer]
+                s3: does not answer at s3:6443; start it, replace it, or remove it with `seaworthy member remove` [StartServer]"#]],
         );
     }
 
@@ -318,12 +322,15 @@ mod tests {
             find_problems([own, other.clone(), other])
         };
         let invalid = || Absence::Unverified(Unverified::Validity);
-        expect!["s1: its clock is 3 hours behind those of s2, s3; correct the clock that is wrong"]
+        expect!["s1: its clock is 3 hours behind those of s2, s3; correct the clock that is wrong [CorrectClock]"]
             .assert_eq(&beside(invalid(), Some(10_800)));
-        expect!["s1: its clock is 3 hours ahead of those of s2, s3; correct the clock that is wrong"]
+        expect!["s1: its clock is 3 hours ahead of those of s2, s3; correct the clock that is wrong [CorrectClock]"]
             .assert_eq(&beside(Absence::Unauthorized, Some(-10_800)));
-        expect!["s2, s3: runs, but its certificate is not valid by the clock of s1; correct the clock that is wrong"]
-            .assert_eq(&beside(invalid(), None));
+        expect![
+            "s2, s3: runs, but its certificate is not valid by the clock of s1; \
+                 correct the clock that is wrong [CorrectClock]"
+        ]
+        .assert_eq(&beside(invalid(), None));
         for absence in [Absence::Unverified(Unverified::Identity(String::new())), Absence::Unauthorized] {
             assert_eq!(Remedy::find(&beside(absence, None)), [Remedy::KeepOneCluster]);
         }
@@ -343,7 +350,7 @@ mod tests {
         let waiting = ServerStatus { id: 0, unready: Some("it is joining".to_owned()), ..healthy(2) };
         expect![[r#"
             s2: not ready: it is joining
-            s2: has no vote yet; if that lasts, check that the other servers reach its peer port, s2:2380"#]]
+            s2: has no vote yet at s2:2380; if that lasts, check that the other servers reach its peer port [CheckPeerPort]"#]]
         .assert_eq(&find_problems([(MemberRole::Leader, answer(healthy(1))), (MemberRole::Learner, answer(waiting))]));
     }
 
@@ -360,10 +367,10 @@ mod tests {
             1,
             change,
             expect![[r#"
-            s1: alarm: its data differs from that of member 2; save a snapshot of each, then replace the wrong one
-            s1, s2: the store uses 80% of its quota; delete objects, or raise the memory and --quota-bytes
-            s2: 5001 entries behind; check its disk and network
-            s3: another server than member 3 answers at s3:6443; check the address, then start it, replace it, or remove it with `seaworthy member remove`"#]],
+                s1: alarm: its data differs from that of member 2; save a snapshot of each, then replace the wrong one
+                s1, s2: the store uses 80% of its quota; delete objects, or raise the memory and --quota-bytes
+                s2: 5001 entries behind; check its disk and network
+                s3: another server than member 3 answers at s3:6443; check the address, then start it, replace it, or remove it with `seaworthy member remove` [StartServer]"#]],
         );
     }
 
@@ -378,8 +385,8 @@ mod tests {
             1,
             change,
             expect![[r#"
-            s2: the authority certificate expires in 364 days; run `seaworthy rotate authority trust`
-            s3: the authority certificate has expired, as it is 1970-01-01 here; correct the clock that is wrong, or if it is right, run `seaworthy rotate authority trust`"#]],
+                s2: the authority certificate expires in 364 days; run `seaworthy rotate authority trust` [RotateAuthority]
+                s3: the authority certificate has expired, as it is 1970-01-01 here; correct the clock that is wrong [CorrectClock], or if it is right, run `seaworthy rotate authority trust` [RotateAuthority]"#]],
         );
     }
 
@@ -394,8 +401,8 @@ mod tests {
             1,
             change,
             expect![[r#"
-            s2: the authority certificate expires in 1 days; run `seaworthy rotate authority trust`
-            s2: store format 3 allows no rotation; restart the servers one by one with the newest version, without --store-format"#]],
+                s2: the authority certificate expires in 1 days; run `seaworthy rotate authority trust` [RotateAuthority]
+                s2: store format 3 allows no rotation; restart the servers one by one with the newest version, without --store-format [FinishUpgrade]"#]],
         );
     }
 
