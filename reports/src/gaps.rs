@@ -141,7 +141,12 @@ impl Summary {
             .filter(|it| !undecided(record).contains(&it.obstacle))
             .partition(|it| record.config.accepted.contains(&it.subject));
         let cause = |all: &[&Unproven]| {
-            format!("{} did not work at the end", Vec::from_iter(all.iter().map(|it| it.subject.as_str())).join(", "))
+            let names = all.iter().map(|it| match it.subject.as_str() {
+                record::UNREADY_NODES => "some nodes",
+                record::PENDING_WORK => "some pods",
+                subject => subject,
+            });
+            format!("{} did not work at the end", Vec::from_iter(names).join(", "))
         };
         if let Some(first) = accepted.first() {
             self.tolerated.note(

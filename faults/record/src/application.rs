@@ -136,6 +136,9 @@ pub struct Requests {
     pub outage_ns: Ns,
     /// The 99th percentile of the successful requests.
     pub latency_ns: Ns,
+    /// The time of the last request that has ended, whether it counts or not.
+    #[serde(default)]
+    pub last_ns: Ns,
     /// In order of time.
     #[serde(default)]
     pub failures: Vec<FailedRequests>,

@@ -18,6 +18,7 @@ pub(super) fn application(summary: &Summary) -> Markup {
                     (figures(table))
                     p.note {
                         "An outage is the total time in which all requests of one client failed, or nothing was ready. "
+                        "Requests count until the last change, or their last failure. "
                         (summary.application_notes().join(" "))
                     }
                 }

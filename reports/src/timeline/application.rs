@@ -9,14 +9,14 @@ use std::cmp::Reverse;
 /// Maximum number of Services and Ingresses with a lane of requests, and of subjects with one of replicas.
 const MAX_SUBJECTS: usize = 8;
 
-/// Share of the timeline that a step takes at least, so that its label can be read.
-const MIN_WIDTH_DIVISOR: u64 = 40;
+/// Number of characters that fit across the timeline before zooming.
+pub(super) const LINE_CHARACTERS: u64 = 130;
 
 pub(super) fn lanes(record: &Record) -> Vec<Lane> {
     let Some(history) = &record.cluster.application else { return Vec::new() };
     let mut requests = Vec::from_iter(&history.requests);
     requests.sort_by_key(|it| Reverse(it.failed));
-    let requests = requests.into_iter().take(MAX_SUBJECTS).map(|it| requests_lane(record, it));
+    let requests = requests.into_iter().take(MAX_SUBJECTS).map(requests_lane);
     let mut counts = Vec::from_iter(history.counts.iter().filter(|(_, changes)| changes.iter().any(|it| it.1 > 0)));
     counts.sort_by_key(|(_, changes)| (changes.len() == 1, changes.iter().map(|(_, ready)| *ready).min()));
     let subjects = counts.into_iter().take(MAX_SUBJECTS).filter_map(|(subject, changes)| {
@@ -31,22 +31,25 @@ fn name(subject: &str, suffix: &str) -> String {
 }
 
 fn steps(record: &Record, history: &ApplicationHistory) -> Option<Lane> {
-    let mut rows = Rows::new(4);
+    let mut rows = Rows::new(8);
     let marks = history.steps.iter().map(|TakenStep { verb, object, from_ns, until_ns }| {
         let label = format!("{verb} {object}");
         let step = mark(Sort::Step, words::OK, *from_ns, *until_ns, &label);
-        let until_ns = (from_ns + record.ended_ns / MIN_WIDTH_DIVISOR).max(*until_ns).min(record.ended_ns);
-        Mark { y: rows.place(*from_ns, until_ns) * STRIP, height: STRIP - 2, until_ns, label, ..step }
+        let label_ns = record.ended_ns / LINE_CHARACTERS * (label.len() as u64 + 1);
+        let row = match until_ns + label_ns {
+            end_ns if end_ns <= record.ended_ns => rows.place(*from_ns, end_ns),
+            _ => rows.place(from_ns.saturating_sub(label_ns), *until_ns),
+        };
+        Mark { y: row * STRIP, height: STRIP - 2, label, ..step }
     });
     let marks = Vec::from_iter(marks);
     (!marks.is_empty()).then(|| Lane { name: "steps".to_owned(), height: rows.used() * STRIP, marks })
 }
 
 /// Returns a lane on which an outage has the full height, and other failures the lower half.
-fn requests_lane(record: &Record, Requests { name: subject, failures, .. }: &Requests) -> Lane {
+fn requests_lane(Requests { name: subject, last_ns, failures, .. }: &Requests) -> Lane {
     let height = BARS + BARS / 2;
-    let all =
-        Mark { height, ..mark(Sort::Request, "succeeded", 0, record.ended_ns, &format!("requests to {subject}")) };
+    let all = Mark { height, ..mark(Sort::Request, "succeeded", 0, *last_ns, &format!("requests to {subject}")) };
     let failed = failures.iter().map(|it| {
         let own = if it.is_outage { height } else { height / 2 };
         let text = format!("{subject}: {}", it.text);

@@ -19,6 +19,9 @@ pub(super) const NAME_CHARACTERS: usize = 9;
 
 pub(super) fn lanes(record: &Record) -> Vec<Lane> {
     let probes = record.cluster.availability.iter().map(|it| lane(record, it));
+    if record.cluster.application.is_some() {
+        return probes.map(|lane| Lane { name: format!("probe {}", lane.name), ..lane }).collect();
+    }
     probes.chain(counts_lane(record, "replicas", "", &record.cluster.ready_replicas)).collect()
 }
 

@@ -18,7 +18,7 @@ const GAP: u32 = 5;
 const MIN_LANE_HEIGHT: u32 = 18;
 
 /// Width of a character in the name of a lane, and the least width of all names, in pixels.
-const NAME_PIXELS: usize = 8;
+const NAME_PIXELS: usize = 9;
 const MIN_NAMES_WIDTH: usize = 68;
 
 /// Pixels per simulated second before zooming: a trial of two minutes is up to twice as wide as a screen.
@@ -151,14 +151,17 @@ impl Timeline {
         let Mark { sort, shade, y, height, label, title, .. } = mark;
         let x = self.x(mark.from_ns);
         let width = self.width(mark);
+        let label_ns = self.ended_ns / super::application::LINE_CHARACTERS * (label.len() as u64 + 1);
         html! {
             g.m.(sort.class()).(shade) {
                 rect x=(x) y=(y) width=(width) height=(height) {}
                 @if *sort == Sort::Container && shade != words::OK {
                     line x1=(self.x(mark.until_ns)) x2=(self.x(mark.until_ns)) y1=(y) y2=(y + height) {}
                 }
-                @if *sort == Sort::Outage && mark.until_ns < self.ended_ns {
-                    // Most outages are too short to hold their label.
+                @if *sort == Sort::Step && mark.until_ns + label_ns > self.ended_ns {
+                    text x=(x) y=(y + height - 2) dx="-4" text-anchor="end" { (label) }
+                } @else if matches!(sort, Sort::Outage | Sort::Step) && mark.until_ns < self.ended_ns {
+                    // Most of these are too short to hold their label.
                     text x=(self.x(mark.until_ns)) y=(y + height - 2) dx="4" { (label) }
                 } @else if !label.is_empty() && (mark.until_ns - mark.from_ns) * LABEL_DIVISOR >= self.ended_ns {
                     // A nested SVG cuts off the part of a label that is longer than the mark.

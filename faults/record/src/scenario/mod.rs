@@ -412,7 +412,9 @@ impl File {
         let built_in = built_in.chain([crate::UNREADY_NODES, crate::PENDING_WORK]);
         let known: Vec<&str> = built_in.chain(of_application.iter().map(String::as_str)).collect();
         if let Some(unknown) = self.accept.iter().find(|it| !known.contains(&it.get_ref().as_str())) {
-            let text = format!("`accept` has {:?}; allowed: {}", unknown.get_ref(), known.join(", "));
+            let (word, all) = (unknown.get_ref(), known.join(", "));
+            let nearest = crate::nearest(word, &known).unwrap_or(&"");
+            let text = format!("`accept` has {word:?}; the nearest is {nearest:?}; allowed: {all}");
             return Err(invalid_setting(unknown, text));
         }
         Ok(self.accept.iter().map(|it| it.get_ref().clone()).collect())

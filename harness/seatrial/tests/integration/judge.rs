@@ -44,14 +44,21 @@ const DEAD_WEBHOOK: &str = "{apiVersion: admissionregistration.k8s.io/v1, kind: 
     namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}},
     rules: [{apiGroups: [''], apiVersions: [v1], operations: [CREATE], resources: [pods]}]}]}";
 
-const NO_EGRESS: &str = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed},
-  spec: {podSelector: {}, policyTypes: [Egress]}}";
+const LARGE: &str = "{apiVersion: batch/v1, kind: CronJob, metadata: {name: report}, spec: {schedule: '@daily',
+  jobTemplate: {spec: {template: {spec: {restartPolicy: Never,
+    containers: [{name: report, image: report, resources: {requests: {cpu: 500}}}]}}}}}}";
+
+/// It allows all pods of the namespace, but not cluster DNS.
+const NO_DNS: &str = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed},
+  spec: {podSelector: {}, policyTypes: [Egress], egress: [{to: [{podSelector: {}}]}]}}";
 
 /// Steps after which something is wrong for good, each with what the report says about it.
 const HARMFUL: &[(&str, &str)] = &[
     ("fault = 'node-proxy', target = 'n1'", "n1 is not ready"),
     ("patch = 'service/web', with.spec.ports = [{ port = 80, '$patch' = 'delete' }, { port = 81 }]", "port 80"),
     ("delete = 'cm/web'", "ConfigMap web"),
+    ("patch = 'ns/default', with.metadata.labels.'pod-security.kubernetes.io/enforce' = 'restricted'", "PodSecurity"),
+    ("apply = 'large.yaml'", "requests more than"),
     ("apply = 'webhook.yaml'", "dead.example.com"),
     ("apply = 'stray.yaml'", "still fail"),
     ("fault = 'container-slow', target = 'pod:app=web', delay = '4s'", "2 of 3 replicas"),
@@ -59,7 +66,8 @@ const HARMFUL: &[(&str, &str)] = &[
 
 fn folder(name: &str) -> Folder {
     let folder = Folder::new(name);
-    for (file, text) in [("web", WEB), ("stray", STRAY), ("webhook", DEAD_WEBHOOK), ("closed", NO_EGRESS)] {
+    let files = [("web", WEB), ("stray", STRAY), ("webhook", DEAD_WEBHOOK), ("large", LARGE), ("closed", NO_DNS)];
+    for (file, text) in files {
         fs::write(folder.0.join(format!("{file}.yaml")), text).unwrap();
     }
     folder
@@ -153,6 +161,32 @@ fn lasting_damage_is_named_whatever_the_limits_allow() {
 fn a_rolling_drain_passes_and_is_reported() {
     let ended = folder("drain").scenario(&format!("{HEAD}steps = [{{ at = '10s', drain = 'nodes', for = '60s' }}]"));
     assert!(ended.code == Some(0) && ended.out.contains("  drain "), "{ended:?}");
+}
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn an_apply_keeps_what_a_patch_has_added() {
+    let folder = folder("paused");
+    fs::write(folder.0.join("v2.yaml"), WEB.replace("web:1", "web:2")).unwrap();
+    let pause = |at, is_paused| format!("{{ at = '{at}s', patch = 'deployment/web', with.spec.paused = {is_paused} }}");
+    let steps = format!("{HEAD}steps = [{}, {{ at = '2s', apply = 'v2.yaml' }}", pause(1, true));
+    let ended = folder.scenario(&format!("{steps}]"));
+    assert!(ended.code == Some(11) && ended.out.contains("Deployment web is paused"), "{ended:?}");
+    let ended = folder.scenario(&format!("{steps}, {}]", pause(9, false)));
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+}
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn a_full_quota_is_harmless_unless_a_replacement_would_not_fit() {
+    let folder = folder("quota");
+    for (pods, code) in [(3, 0), (2, 14)] {
+        let quota =
+            format!("{{apiVersion: v1, kind: ResourceQuota, metadata: {{name: q}}, spec: {{hard: {{pods: {pods}}}}}}}");
+        fs::write(folder.0.join("quota.yaml"), quota).unwrap();
+        let ended = folder.scenario(&format!("{HEAD}steps = [{{ at = '1s', apply = 'quota.yaml' }}]"));
+        assert_eq!(ended.code, Some(code), "{ended:?}");
+    }
 }
 
 #[test]

@@ -92,6 +92,7 @@ impl Observer {
             courses: (0..model.subjects().count()).map(course).collect(),
             disruption: None,
             preempted: BTreeSet::new(),
+            gone: BTreeSet::new(),
             failing_webhook: None,
             self_admitted: BTreeMap::new(),
             replicas: BTreeMap::new(),

@@ -23,6 +23,8 @@ pub(crate) struct State {
     pub disruption: Option<Disruption>,
     /// Workloads of which the scheduler has preempted a pod, and that have not healed since.
     pub preempted: BTreeSet<usize>,
+    /// The workloads of a scenario whose objects have been deleted.
+    pub gone: BTreeSet<usize>,
     /// The Service and the name of the webhook that last blocked a request, until it works again.
     pub failing_webhook: Option<(usize, String)>,
     /// The workloads that serve a webhook without which their own pods cannot be created, with its name.

@@ -312,7 +312,7 @@ impl Base {
             kubelet.guard = Some(started.guard.clone());
             kubelet.metrics_file = Some(started.metrics_file.clone());
         } else if config.serves_services {
-            kubelet.guard = Some(network::guard_simulated(&config.node, runtime.clone(), client("network-policies")));
+            kubelet.guard = Some(network::guard_simulated(config, runtime.clone(), client("network-policies")));
             let settings = ProxyConfig {
                 view: config.proxy.clone(),
                 avoids_unreachable: !config.runtime.keeps_unreachable_nodes,

@@ -64,9 +64,14 @@ pub(super) fn run_dir(dir: &str) -> String {
 
 /// Starts enforcing NetworkPolicies on a node with a simulated network. Returns the guard that delays pods until their
 /// policies apply.
-pub(crate) fn guard_simulated(node: &str, containers: Arc<dyn ContainerRuntime>, client: Client) -> Arc<dyn PodGuard> {
+pub(crate) fn guard_simulated(
+    config: &AgentConfig,
+    containers: Arc<dyn ContainerRuntime>,
+    client: Client,
+) -> Arc<dyn PodGuard> {
     let running = list_running(containers);
-    let policies = PolicyConfig { node: node.to_owned(), dns: Vec::new(), host: Arc::new(SimulatedHost), running };
+    let dns = vec![config.runtime.services.dns().into()];
+    let policies = PolicyConfig { node: config.node.clone(), dns, host: Arc::new(SimulatedHost), running };
     Arc::new(Guard { policies: Some(networkpolicy::start(policies, client)), services: None, view: Arc::default() })
 }
 

@@ -97,11 +97,12 @@ impl Places {
             0 => String::new(),
             count => format!(", n1 to n{count}, {NODES}, {}, pod:KEY=VALUE, pods:KEY=VALUE", zones.join(", ")),
         };
-        format!(
-            "there is no target {word:?}; the nearest is {nearest:?}; targets are s1 to s{}, {SERVERS}, leader, \
-             follower, controllers, scheduler{of_nodes}",
-            self.servers
-        )
+        let of_servers = match self.servers {
+            0 => String::new(),
+            count => format!(", s1 to s{count}, {SERVERS}, leader, follower, controllers, scheduler"),
+        };
+        let all = of_servers + &of_nodes;
+        format!("there is no target {word:?}; the nearest is {nearest:?}; targets are{}", all.trim_start_matches(','))
     }
 }
 

@@ -34,10 +34,9 @@ pub(crate) fn of_data(state: &State, is_complete: bool) -> Vec<Defect> {
             false if is_retained(model, claim) => {
                 (Violation::DataLeft, format!("claim {name} is deleted, and its volume is retained without a claim"))
             }
-            false => (
-                Violation::DataLost,
-                format!("claim {name} is deleted, and its volume with it; {}", keep(model, claim)),
-            ),
+            false => {
+                (Violation::DataLost, format!("claim {name} is deleted, and its volume with it{}", keep(model, claim)))
+            }
             true if is_complete && user.is_some() && !is_mounted => {
                 (Violation::DataLeft, format!("no pod mounts claim {name} any more; move its data, or delete it"))
             }
@@ -86,11 +85,16 @@ fn is_retained(model: &Model, claim: &Claim) -> bool {
     }
 }
 
-/// Returns the advice that keeps a claim.
+/// Returns the advice that keeps a claim, after a semicolon. There is none if only a user can have deleted it.
 fn keep(model: &Model, claim: &Claim) -> &'static str {
+    let has_policy = |it: &Manifest| {
+        let policy = &it.object["spec"]["persistentVolumeClaimRetentionPolicy"];
+        policy["whenScaled"] == "Delete" || policy["whenDeleted"] == "Delete"
+    };
     match manifest(model, claim) {
-        Some(written) if hooks::is_hook(written) => "do not make it a hook",
-        Some(_) => "keep its name, or first release it with the annotation helm.sh/resource-policy: keep",
-        None => "first set persistentVolumeClaimRetentionPolicy to Retain",
+        Some(written) if hooks::is_hook(written) => "; do not make it a hook",
+        Some(_) => "; keep its name, or first release it with the annotation helm.sh/resource-policy: keep",
+        None if model.application.all().any(has_policy) => "; first set persistentVolumeClaimRetentionPolicy to Retain",
+        None => "",
     }
 }

@@ -113,7 +113,7 @@ impl Evidence<'_> {
         let mistake = self.state.model.application.mistakes.iter().find(is_own);
         let waiting = self.state.replicas().filter(|it| it.workload == index && !it.counts);
         let found = waiting.filter_map(|replica| self.of_pod(workload, replica)).min();
-        let (weakness, text) = found.unwrap_or_else(|| self.of_missing_pods(workload));
+        let (weakness, text) = found.unwrap_or_else(|| self.of_missing_pods(index));
         if let Some(mistake) =
             mistake.filter(|_| matches!(weakness, Weakness::Admission | Weakness::Volume | Weakness::Other))
         {
@@ -222,8 +222,11 @@ impl Evidence<'_> {
         })
     }
 
-    fn of_missing_pods(&self, workload: &Workload) -> (Weakness, String) {
+    fn of_missing_pods(&self, index: usize) -> (Weakness, String) {
+        let workload = &self.state.model.workloads[index];
         let subject = &workload.subject;
+        let changed = self.state.model.application.later.iter().flatten().rfind(|it| it.is(subject));
+        let is_paused = changed.unwrap_or(&workload.manifest).object["spec"]["paused"] == true;
         let is_refusal = |event: &&Event| {
             let name = event.involved_object.name.as_deref().unwrap_or_default();
             // A Deployment's ReplicaSets have its name and a hash.
@@ -237,7 +240,8 @@ impl Evidence<'_> {
                 (Weakness::Admission, format!("new pods of {} are refused ({})", subject.name, refusal_reason(message)))
             }
             None if workload.kind == Kind::Pod => (Weakness::Other, format!("no controller replaces {subject}")),
-            None if workload.spec()["paused"] == true => (Weakness::Other, format!("{subject} is paused")),
+            None if self.state.gone.contains(&index) => (Weakness::Other, format!("{subject} no longer exists")),
+            None if is_paused => (Weakness::Other, format!("{subject} is paused")),
             None => (Weakness::Other, format!("the controller of {subject} creates no further pods")),
         }
     }

@@ -140,8 +140,15 @@ pub(super) fn of_routing(state: &State, index: usize, subject: usize) -> Option<
     let workload = &state.model.workloads[index];
     let name = &workload.subject;
     let has_pods = state.replicas().any(|it| it.workload == index && it.counts);
+    let mut backends = state.traffic.routings[service].current.iter().flat_map(|it| &it.backends);
+    let is_deaf = |it: &&Backend| {
+        state.traffic.reply(it) == Reply::NotListening
+            && state.traffic.origin(&it.pod_uid).is_some_and(|it| it.0 == index)
+    };
     let (weakness, text) = if let Some(port) = state.traffic.lost_port(service).filter(|_| state.model.is_scenario) {
         (Weakness::WrongPort, format!("it no longer has port {port}, which its clients still call"))
+    } else if let Some(backend) = backends.find(is_deaf).filter(|_| state.model.is_scenario) {
+        (Weakness::WrongPort, format!("it leads to port {}, on which {name} does not listen", backend.port))
     } else if state.traffic.routings[service].is_switched && has_pods {
         let awaited = if workload.is_removed { format!("the successor of {name}") } else { name.to_string() };
         let text = format!("its selector or target port changes at once, before {awaited} has ready pods that match");

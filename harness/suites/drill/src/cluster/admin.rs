@@ -101,6 +101,6 @@ impl Admin {
     }
 }
 
-pub(super) async fn post(client: &Client, path: &str, object: &Value) -> Result<(), client::Error> {
+pub(crate) async fn post(client: &Client, path: &str, object: &Value) -> Result<(), client::Error> {
     client.request(Method::POST, path, JSON, object.to_string().into()).await?.success().map(drop)
 }

@@ -9,7 +9,7 @@ pub(crate) mod release;
 pub(crate) mod volumes;
 pub(crate) mod webhooks;
 
-pub(crate) use admin::Admin;
+pub(crate) use admin::{Admin, post};
 
 use crate::causes::Evidence;
 use crate::course::Cause;

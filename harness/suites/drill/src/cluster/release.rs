@@ -118,7 +118,8 @@ pub(crate) fn patch(old: &Manifest, new: &Manifest, live: &Value) -> Option<Valu
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
 
-fn patch_fields(schema: Option<&Type>, old: &Value, new: &Value, live: &Value) -> Map<String, Value> {
+/// Like [`patch`], for any part of an object.
+pub(crate) fn patch_fields(schema: Option<&Type>, old: &Value, new: &Value, live: &Value) -> Map<String, Value> {
     let removed = fields(old).filter(|(name, _)| new[name.as_str()].is_null());
     let mut patch: Map<_, _> = removed.map(|(name, _)| (name.clone(), Value::Null)).collect();
     for (name, value) in

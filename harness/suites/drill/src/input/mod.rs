@@ -132,7 +132,7 @@ pub struct Options {
     /// The images for which a test has functions. `None` if no code runs.
     pub functions: Option<Vec<String>>,
     /// Set for the objects after a step: the kind, namespace and name of all that the installation assumed to exist.
-    /// No other configuration, and no other Service of a webhook, is assumed then.
+    /// No other configuration, Service of a webhook or target of an autoscaler is assumed then.
     pub assumed: Option<BTreeSet<[String; 3]>>,
 }
 

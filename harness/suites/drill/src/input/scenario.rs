@@ -13,6 +13,7 @@ use super::{
     CONFIGURATION, InputError, Key, Options, Snapshot, Source, WEBHOOKS, WORKLOADS, items, key, stand_ins, text,
 };
 use crate::application::{Application, BROKEN, Manifest, VERSION};
+use crate::cluster::release;
 use crate::settings::Settings;
 use crate::workload::{Labels, Model, POD_NAME};
 use api::core::v1::Node;
@@ -100,9 +101,12 @@ pub fn read_scenario(
     application.placement.clear();
     let mut assumed = stand_ins::assumed_configuration(&snapshot.objects);
     assumed.extend(external_services(&super::objects(&sources)?, &snapshot.objects));
+    assumed
+        .extend(application.unjudged.iter().map(|it| key(&it.subject.kind, &it.subject.namespace, &it.subject.name)));
     let options = Options { assumed: Some(assumed), ..options };
     let mut reader = Reader {
         written: BTreeMap::new(),
+        patched: BTreeMap::new(),
         versions: snapshot.template_hashes.iter().map(|(key, hash)| (key.clone(), vec![(*hash, false)])).collect(),
         current: application.objects.clone(),
         notes: notes_of(&application, &[]),
@@ -130,7 +134,9 @@ pub fn read_scenario(
     let mut assumptions = if runs_code { Vec::new() } else { super::general_assumptions(&settings) };
     assumptions.extend(notes);
     let is_subject = |it: &&Manifest| {
-        !it.pod_spec().is_null() || matches!(it.kind(), "Service" | "Ingress") || WEBHOOKS.contains(&it.kind())
+        !it.pod_spec().is_null()
+            || matches!(it.kind(), "Service" | "Ingress" | "HorizontalPodAutoscaler")
+            || WEBHOOKS.contains(&it.kind())
     };
     let subjects = current.iter().filter(is_subject).map(|it| it.subject().to_string()).collect();
     let model = crate::workload::Model::of_scenario(application.clone(), settings.clone());
@@ -178,6 +184,8 @@ struct Reader<'a> {
     notes: Vec<String>,
     /// The objects as the user wrote them, after the steps so far.
     written: BTreeMap<Key, Value>,
+    /// For those that a step has patched, their schema and their last applied form.
+    patched: BTreeMap<Key, (&'static schema::Type, Value)>,
     /// The same objects as they are created.
     current: Vec<Manifest>,
     /// For each workload, the hash of each of its templates, and whether that is broken. Likewise for configuration.
@@ -227,7 +235,11 @@ impl Reader<'_> {
             }
             _ => Ok(match self.other(step)? {
                 Some((_, path)) => Operation::DeleteOther { path },
-                None => Operation::Delete { path: self.find(step, &self.kinds())?.path() },
+                None => {
+                    let manifest = self.find(step, &self.kinds())?.clone();
+                    self.patched.remove(&self.written_key(&manifest));
+                    Operation::Delete { path: manifest.path() }
+                }
             }),
         }
     }
@@ -239,7 +251,10 @@ impl Reader<'_> {
         else {
             return Ok(None);
         };
-        let namespace = step.namespace.as_deref().unwrap_or(self.options.default_namespace());
+        let used =
+            BTreeSet::from_iter(self.current.iter().filter(|it| !it.pod_spec().is_null()).map(Manifest::namespace));
+        let only = used.first().copied().filter(|_| used.len() == 1);
+        let namespace = step.namespace.as_deref().or(only).unwrap_or(self.options.default_namespace());
         let resource = Kinds::built_in().stored().find(|it| is_called(it, kind));
         let is_kind = |other: &str| resource.map_or(other.eq_ignore_ascii_case(kind), |it| it.kind == other);
         if self.written.keys().any(|[kind, _, other]| is_kind(kind) && other == name)
@@ -291,26 +306,34 @@ impl Reader<'_> {
     fn patch(&mut self, step: &ChangeStep, patch: Value) -> Result<Operation, InputError> {
         let before = self.find(step, &self.kinds())?.clone();
         let key = self.written_key(&before);
-        let object = self
-            .written
-            .remove(&key)
-            .ok_or_else(|| before.error("the manifests do not have it, so it cannot be patched"))?;
+        let error = |why: &str| InputError(format!("{}: {why}", before.subject()));
+        let object =
+            self.written.remove(&key).ok_or_else(|| error("the manifests do not have it, so it cannot be patched"))?;
         let schema = schema::find_or_custom(&before.resource().type_name);
         let patched = api::patch::apply(PatchKind::Strategic, schema, object.clone(), patch, super::MAX_BYTES);
-        let patched = patched.map_err(|error| before.error(&format!("the patch is invalid: {error}")))?;
+        let patched = patched.map_err(|why| error(&format!("the patch is invalid: {why}")))?;
         if patched == object {
-            return Err(before.error("the patch changes nothing"));
+            return Err(error("the patch changes nothing, because the object has these values at that time"));
         }
+        self.patched.entry(key.clone()).or_insert((schema, object));
         self.written.insert(key.clone(), patched);
         Ok(Operation::Amend { rendering: self.render(step, &[key].into())?, before })
     }
 
-    /// Adds the objects of some files to the written ones, and returns their keys.
+    /// Adds the objects of some files to the written ones, and returns their keys. As with `kubectl apply`, the fields
+    /// that only a patch has set stay.
     fn add_written(&mut self, sources: &[Source]) -> Result<BTreeSet<Key>, InputError> {
-        let objects: BTreeMap<_, _> =
-            super::objects(sources)?.into_iter().map(|it| (self.written_key(&it), it.object)).collect();
-        let keys = objects.keys().cloned().collect();
-        self.written.extend(objects);
+        let mut keys = BTreeSet::new();
+        for manifest in super::objects(sources)? {
+            let (key, mut object) = (self.written_key(&manifest), manifest.object);
+            if let Some(((schema, applied), live)) = self.patched.get_mut(&key).zip(self.written.remove(&key)) {
+                let patch = release::patch_fields(Some(schema), applied, &object, &live).into();
+                let merged = api::patch::apply(PatchKind::Strategic, schema, live, patch, super::MAX_BYTES);
+                *applied = std::mem::replace(&mut object, merged.map_err(|why| InputError(why.to_string()))?);
+            }
+            self.written.insert(key.clone(), object);
+            keys.insert(key);
+        }
         Ok(keys)
     }
 

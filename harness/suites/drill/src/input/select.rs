@@ -269,6 +269,7 @@ fn role(manifest: &Manifest, all: &Documents, options: &Options) -> Role {
     let (spec, owner) = (&object["spec"], controller(manifest));
     let claim = key("PersistentVolumeClaim", text(&spec["claimRef"]["namespace"]), text(&spec["claimRef"]["name"]));
     let is_unready = |condition: &Value| condition["type"] == "Ready" && condition["status"] != "True";
+    let is_assumed = options.assumed.as_ref().is_none_or(|it| it.contains(&manifest.key()));
     match (kind, owner) {
         _ if has_ended(manifest) => Role::Implied,
         _ if CONFIGURATION.contains(&kind) && is_run(manifest) && !manifest.is_live() => Role::Created,
@@ -283,7 +284,7 @@ fn role(manifest: &Manifest, all: &Documents, options: &Options) -> Role {
         _ if !validate::matters(kind) => Role::LeftOut(NO_EFFECT, kind.to_owned()),
         _ if !is_run(manifest) => Role::LeftOut(HOOKS, manifest.title()),
         _ if WEBHOOKS.contains(&kind) && items(&object["webhooks"]).is_empty() => Role::Implied,
-        ("HorizontalPodAutoscaler", _) if !has_target(manifest, all) => {
+        ("HorizontalPodAutoscaler", _) if !has_target(manifest, all) && is_assumed => {
             Role::Unjudged("its workload is not in the input")
         }
         ("Pod", Some(_)) if workload_of(manifest, all).is_some() => Role::Implied,

@@ -13,6 +13,9 @@ use std::num::NonZeroU32;
 use std::ops::Range;
 use toml::Spanned;
 
+/// Maximum number of objects that an error lists.
+const MAX_LISTED: usize = 8;
+
 /// Limit on the times of the settings, since every drill waits for them many times.
 const MAX_TIMING_SECONDS: u32 = 3_600;
 
@@ -385,7 +388,14 @@ pub(super) fn find(
         (Some(subject), None) => Ok(subject),
         (Some(_), Some(_)) => Err(format!("{name:?} is ambiguous; write KIND/NAME, or set namespace")),
         (None, _) => {
-            let all: Vec<String> = candidates().map(|it| format!("{} in {}", qualified(it), it.namespace())).collect();
+            let place = |it: &Manifest| match it.namespace() {
+                "" => qualified(it),
+                namespace => format!("{} in {namespace}", qualified(it)),
+            };
+            let mut all = Vec::from_iter(candidates().filter(|it| it.origin.is_some()).map(place));
+            if all.len() > MAX_LISTED {
+                all = vec![format!("{} such objects", all.len())];
+            }
             let all = if all.is_empty() { "none".to_owned() } else { all.join(", ") };
             let names = candidates().map(|it| if name.contains('/') { qualified(it) } else { it.name().to_owned() });
             let nearest = record::nearest(name, names).filter(|it| it != name);

@@ -16,11 +16,13 @@ use crate::settings::Call;
 use crate::workload::Model;
 use api::ObjectExt;
 use api::core::v1::{Node, Pod};
+use api::matching::Selector;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesOrdered;
 use record::{Broken, Ns, Unproven, UnprovenCause};
 use rt::lock;
+use rt::net::Protocol;
 use rt::time::{sleep, timeout};
 use simulated::ClientHosts;
 use simulator::{HostId, World};
@@ -36,6 +38,8 @@ const CLIENTS_AT_FULL_RATE: usize = 40;
 
 /// Timeout of a request: TCP repeats a lost handshake twice in this time.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+const DNS_PORT: u16 = 53;
 
 /// Requests that tell an outage from bad luck. If one endpoint in four works, all fail once in 100,000 times.
 const CONFIRMATIONS: usize = 40;
@@ -89,6 +93,20 @@ impl Client {
             Origin::Node(node) => format!("from {}", name(*node)),
             Origin::Pods { workload, node } => format!("from {} on {}", model.subject(*workload), name(*node)),
         }
+    }
+
+    /// Names a NetworkPolicy that a step has applied to either end of its requests, after a semicolon, if there is one.
+    pub(super) fn suspect(&self, model: &Model) -> String {
+        let caller = if let Origin::Pods { workload, .. } = &self.origin { Some(workload) } else { None };
+        let ends = || model.services[self.route.service].workloads.iter().chain(caller).map(|it| &model.workloads[*it]);
+        let policies = model.application.later.iter().flatten().filter(|it| it.kind() == "NetworkPolicy");
+        let mut changed = policies.filter(|it| model.application.objects.iter().all(|old| old.object != it.object));
+        let found = changed.rfind(|policy| {
+            let selector = serde_json::from_value(policy.object["spec"]["podSelector"].clone()).unwrap_or_default();
+            let selector = Selector::new(Some(&selector));
+            ends().any(|it| it.subject.namespace == policy.namespace() && selector.matches(&it.labels))
+        });
+        found.map(|it| format!("; a step has applied {} to their pods", it.subject())).unwrap_or_default()
     }
 }
 
@@ -280,11 +298,18 @@ impl Session {
             let name =
                 format!("{}.{}.svc.cluster.local:{}", service.name, service.namespace, ports[turn % ports.len()]);
             let host = node.map_or(*outside, |node| nodes[node]);
-            self.world.spawn_on(host, "request", World::connecting_from(source, call_by_name(name, turn)))
+            let has_dns = source.is_none_or(|source| self.may_ask_dns(host, source));
+            self.world.spawn_on(host, "request", World::connecting_from(source, call_by_name(name, turn, has_dns)))
         };
         let result = timeout(2 * TIMEOUT, task.abort_on_drop()).await.ok()?.ok()?;
         let has_sender = uid.as_ref().is_none_or(|uid| self.admin.observer().traffic.serves(uid));
         (route.url.is_some() || (is_up() && has_sender)).then_some((result.map(drop), uid))
+    }
+
+    /// Asks the filter of a pod's host, because the simulated resolver sends no packets.
+    fn may_ask_dns(&self, host: HostId, pod: IpAddr) -> bool {
+        let dns = lock(&self.state).dns.expect("the nodes are equipped");
+        self.world.kernel_settings(host).filter.may_connect(pod, dns, Protocol::Udp, DNS_PORT)
     }
 
     /// Returns the nodes of a zone that pass the health checks of a load balancer.
@@ -349,7 +374,11 @@ fn in_turn<T>(mut all: Vec<T>, turn: usize) -> Option<T> {
 }
 
 /// Calls the addresses of a name in turn, since a headless Service has one for each pod.
-async fn call_by_name(name: String, turn: usize) -> Result<String, String> {
+async fn call_by_name(name: String, turn: usize, has_dns: bool) -> Result<String, String> {
+    if !has_dns {
+        sleep(TIMEOUT).await;
+        return Err("a NetworkPolicy blocks cluster DNS".to_owned());
+    }
     let addresses = rt::net::lookup_host(&name).await.map_err(|error| error.to_string())?;
     let index = turn.checked_rem(addresses.len()).ok_or("the name has no address")?;
     call(&addresses[index].to_string(), TIMEOUT).await

@@ -1,37 +1,55 @@
 //! Finds what cannot work at the end of a trial, although no client or probe notices it. Pure.
 
-use crate::application::Manifest;
+use super::State;
+use crate::application::{BROKEN, Manifest};
 use crate::cluster::webhooks;
 use crate::input::missing_configuration;
 use crate::observer::Observer;
 use crate::routes;
+use crate::traffic::{ANY_PORT, Reply};
 use crate::workload::Model;
 use api::ObjectExt;
 use api::apps::v1::DaemonSet;
 use api::batch::v1::Job;
-use api::core::v1::{Node, Service};
+use api::codec::Decode;
+use api::core::v1::{Node, Pod, Service, Taint};
 use api::discovery::v1::EndpointSlice;
+use api::matching::{NodeRequirement, tolerates};
 use client::Caches;
 use record::{Probe, Unproven, UnprovenCause};
+use serde_json::json;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-/// `applied` are the objects of the application that no step has deleted, by path.
-pub(super) fn find(observer: &Observer, applied: &BTreeMap<String, Manifest>, caches: &Caches) -> Vec<Unproven> {
+pub(super) fn find(observer: &Observer, State { applied, refused, .. }: &State, caches: &Caches) -> Vec<Unproven> {
     let (model, courses) = (&*observer.model, &observer.courses);
     let had_pods =
         |manifest: &Manifest| model.subjects().zip(courses).any(|(it, course)| manifest.is(it) && course.replicas > 0);
     let of_objects = applied.values().filter_map(|manifest| {
         let problem = match manifest.kind() {
             "Ingress" => missing_backend(manifest, caches),
-            "Service" if !routes::is_installed(model, manifest) => missing_endpoints(manifest, caches),
+            "Service" if !routes::is_installed(model, manifest) => {
+                missing_endpoints(manifest, caches).or_else(|| wrong_port(manifest, observer))
+            }
             "DaemonSet" if had_pods(manifest) => missing_nodes(manifest, caches),
+            "HorizontalPodAutoscaler" => missing_target(manifest, model),
             "Job" if !model.application.runs_code && model.subjects().all(|it| !manifest.is(it)) => {
                 unfinished_job(manifest, caches)
             }
             _ => webhooks::blocking(&manifest.object, observer)
                 .map(|name| format!("has the webhook {name}, which no pod serves and whose failurePolicy is Fail")),
         };
-        let problem = problem.or_else(|| lost_configuration(manifest, applied).filter(|_| had_pods(manifest)))?;
+        let problem = problem.or_else(|| {
+            needs_pods(observer, manifest).then_some(())?;
+            let refusal = || Some(format!("it would be refused ({})", refused.get(&manifest.path())?));
+            let is_broken = !manifest.template()["metadata"]["annotations"][BROKEN].is_null();
+            let why = is_broken.then(|| "its template is broken".to_owned());
+            let why = why
+                .or_else(|| lost_configuration(manifest, applied))
+                .or_else(refusal)
+                .or_else(|| missing_room(manifest, caches));
+            Some(format!("cannot start another pod, because {}", why?))
+        })?;
         Some((manifest.subject().to_string(), format!("{} {problem}", manifest.subject())))
     });
     let of_nodes = are_all_nodes_closed(model, caches)
@@ -40,11 +58,55 @@ pub(super) fn find(observer: &Observer, applied: &BTreeMap<String, Manifest>, ca
     of_objects.chain(of_nodes).map(unproven).collect()
 }
 
-/// Running pods do not notice that their configuration is gone.
+/// Returns whether an object will have to create pods, at the latest when it loses one.
+pub(super) fn needs_pods(observer: &Observer, manifest: &Manifest) -> bool {
+    let model = &observer.model;
+    match manifest.kind() {
+        "CronJob" => manifest.object["spec"]["suspend"] != true,
+        "Pod" => false,
+        _ => (0..model.workloads.len())
+            .any(|it| manifest.is(model.subject(it)) && model.is_judged(it) && observer.courses[it].wanted > 0),
+    }
+}
+
 fn lost_configuration(workload: &Manifest, applied: &BTreeMap<String, Manifest>) -> Option<String> {
     let find = |kind: &str, name: &str| applied.get(&api::resource::find("", kind)?.path(workload.namespace(), name));
     let missing = missing_configuration(&workload.template()["spec"], &find).into_iter().next()?;
-    Some(format!("cannot start another pod, because {missing} is missing"))
+    Some(format!("{missing} is missing"))
+}
+
+/// Says so if a pod would fit on no node, even if that were empty and well.
+fn missing_room(workload: &Manifest, caches: &Caches) -> Option<String> {
+    let spec = Pod::from_value(&json!({"spec": workload.template()["spec"]})).ok()?.spec?;
+    let (wanted, requests) = (NodeRequirement::of_pod(&spec), api::pod::requests(&spec, None));
+    let mut nodes = Vec::from_iter(caches.all::<Node>().filter(|it| wanted.matches(it.name(), it.labels())));
+    if nodes.is_empty() {
+        return Some("no node has the labels that it selects".to_owned());
+    }
+    nodes.retain(|node| {
+        let mut taints = node.spec.iter().flat_map(|it| it.taints.iter().flatten()).filter(|it| is_barrier(it));
+        taints.all(|taint| spec.tolerations.iter().flatten().any(|it| tolerates(it, taint)))
+    });
+    if nodes.is_empty() {
+        return Some("it does not tolerate the taints of its nodes".to_owned());
+    }
+    let is_large = |node: &&Arc<Node>| {
+        let room = api::amounts::parse(node.status.as_ref().and_then(|it| it.allocatable.as_ref()));
+        requests.iter().all(|(name, amount)| *amount <= room.get(name).copied().unwrap_or_default())
+    };
+    (!nodes.iter().any(is_large)).then(|| "it requests more than any of its nodes has".to_owned())
+}
+
+/// Returns whether a taint keeps pods away, and is none that comes and goes with the state of its node.
+fn is_barrier(taint: &Taint) -> bool {
+    taint.effect != "PreferNoSchedule" && !taint.key.starts_with("node.kubernetes.io/")
+}
+
+fn missing_target(autoscaler: &Manifest, model: &Model) -> Option<String> {
+    let [kind, name] =
+        ["kind", "name"].map(|it| autoscaler.object["spec"]["scaleTargetRef"][it].as_str().unwrap_or(""));
+    let is_target = |it: &Manifest| (it.kind(), it.namespace(), it.name()) == (kind, autoscaler.namespace(), name);
+    (!model.application.all().any(is_target)).then(|| format!("scales {kind} {name}, which does not exist"))
 }
 
 fn unfinished_job(manifest: &Manifest, caches: &Caches) -> Option<String> {
@@ -55,9 +117,24 @@ fn unfinished_job(manifest: &Manifest, caches: &Caches) -> Option<String> {
 }
 
 fn missing_backend(ingress: &Manifest, caches: &Caches) -> Option<String> {
-    let mut names = routes::urls(ingress).filter_map(|(backend, _)| backend["service"]["name"].as_str());
-    let name = names.find(|name| caches.get::<Service>(ingress.namespace(), name).is_none())?;
-    Some(format!("leads to Service {name}, which does not exist"))
+    routes::urls(ingress).find_map(|(backend, _)| {
+        let (name, port) = (backend["service"]["name"].as_str()?, &backend["service"]["port"]);
+        let Some(service) = caches.get::<Service>(ingress.namespace(), name) else {
+            return Some(format!("leads to Service {name}, which does not exist"));
+        };
+        let mut ports = service.spec.as_ref()?.ports.as_ref()?.iter();
+        let is_there =
+            ports.any(|it| port["number"] == it.port || it.name.as_ref().is_some_and(|it| port["name"] == **it));
+        (!is_there).then(|| format!("leads to a port that Service {name} does not have"))
+    })
+}
+
+fn wrong_port(service: &Manifest, observer: &Observer) -> Option<String> {
+    let index = observer.model.services.iter().position(|it| service.is(&it.subject))?;
+    let traffic = &observer.traffic;
+    let mut routes = traffic.routings[index].current.iter().filter(|it| it.port != ANY_PORT);
+    let backend = routes.find_map(|route| route.backends.iter().find(|it| traffic.reply(it) == Reply::NotListening))?;
+    Some(format!("leads to port {}, on which some of its pods do not listen", backend.port))
 }
 
 fn missing_nodes(manifest: &Manifest, caches: &Caches) -> Option<String> {
@@ -81,10 +158,8 @@ fn are_all_nodes_closed(model: &Model, caches: &Caches) -> bool {
     model.application.nodes.iter().all(|initial| {
         let spec = caches.get::<Node>("", &initial.name).and_then(|it| it.spec.as_ref());
         spec.is_some_and(|spec| {
-            let mut added = spec.taints.iter().flatten().filter(|taint| {
-                !taint.key.starts_with("node.kubernetes.io/") && initial.taints.iter().all(|it| it.key != taint.key)
-            });
-            spec.unschedulable == Some(true) || added.any(|it| it.effect != "PreferNoSchedule")
+            let is_added = |taint: &Taint| is_barrier(taint) && initial.taints.iter().all(|it| it.key != taint.key);
+            spec.unschedulable == Some(true) || spec.taints.iter().flatten().any(is_added)
         })
     })
 }

@@ -6,6 +6,7 @@
 //!                                   clients ─▶ the simulated network ─▶ requests ──┘
 //! ```
 
+mod admission;
 mod assumptions;
 mod clients;
 mod dead_ends;
@@ -36,6 +37,7 @@ use rt::time::{Instant, sleep};
 use serde_json::json;
 use simulator::World;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use view::View;
@@ -93,6 +95,10 @@ struct State {
     has_lost_nodes: bool,
     /// The Services and Ingresses that no client may call, by name.
     unreachable: BTreeMap<String, Unproven>,
+    /// For each workload whose next pod the API servers would refuse, the reason, by path.
+    refused: BTreeMap<String, String>,
+    /// The address of cluster DNS.
+    dns: Option<IpAddr>,
     taken: Vec<TakenStep>,
     /// The end of the last step.
     healed_ms: u64,
@@ -146,6 +152,7 @@ impl simulated::Application for Session {
     fn equip(&self, node: u32, config: &mut roles::AgentConfig) {
         let Admin { model, observer, .. } = &self.admin;
         let node = &model.application.nodes[node as usize];
+        lock(&self.state).dns = Some(config.runtime.services.dns().into());
         config.hollow_capacity = capacity(node);
         config.serves_ingresses = model.application.all().any(|it| it.kind() == "Ingress");
         config.runtime.upkeep.max_pods = config.hollow_capacity.pods;
@@ -251,6 +258,9 @@ impl simulated::Application for Session {
                 sleep(TICK).await;
             }
             self.admin.observer().write_off_nodes();
+            if !self.changes.is_empty() {
+                drop(self.world.spawn("admission", Arc::clone(&self).keep_trying_pods()));
+            }
             let healed_ms = self.now_ms();
             lock(&self.state).healed_ms = healed_ms;
         })
@@ -264,7 +274,7 @@ impl simulated::Application for Session {
                 && view.are_eventual_conditions_true()
                 && verdict::unsteady(&self.admin.model, &observer.courses, now_ms).next().is_none()
                 && lock(&self.callers).iter().all(|it| it.tally.failing_since(now_ms.saturating_sub(REST_MS)).is_none())
-                && dead_ends::find(&observer, &lock(&self.state).applied, &view.caches).is_empty()
+                && dead_ends::find(&observer, &lock(&self.state), &view.caches).is_empty()
         };
         observer.is_stalled() || is_sound()
     }

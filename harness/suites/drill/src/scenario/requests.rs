@@ -52,7 +52,8 @@ pub(super) fn judge(
         let is_out = callers.iter().flat_map(|it| it.tally.outages()).any(|it| it.is_open);
         let failing = callers.iter().find_map(|caller| {
             let last = caller.tally.failing_since(at_rest.start)?;
-            Some(format!("requests to {name} {} still fail: {}", caller.client.describe(model), last.error))
+            let (from, suspect) = (caller.client.describe(model), caller.client.suspect(model));
+            Some(format!("requests to {name} {from} still fail: {}{suspect}", last.error))
         });
         let mut broken = Vec::from_iter(outage(model, name, worst, limits));
         broken.extend(beyond_limits(&requests, limits, "", last_ms.min(run.duration_ms)));
@@ -87,6 +88,7 @@ fn total(name: &str, callers: &[&Caller], within_ms: Range<u64>) -> Requests {
         excluded: tallies().map(|it| it.excluded).sum(),
         outage_ns: tallies().map(|it| it.outage_ms()).max().unwrap_or(0) * MS_NS,
         latency_ns: percentile.map_or(0, |ms| ms * MS_NS),
+        last_ns: tallies().filter_map(|it| it.requests.last()).map(|(at_ms, _)| at_ms * MS_NS).max().unwrap_or(0),
         failures: Vec::new(),
     }
 }
@@ -103,8 +105,9 @@ fn outage(model: &Model, name: &str, worst: &Caller, limits: Limits) -> Option<B
         expectation: format!("Outage of {name}"),
         at_ns: (excess.ms.end + u64::from(allowed_s) * 1_000 - total_ms) * MS_NS,
         text: format!(
-            "{name} fails all requests {from} for {time} (max_outage_seconds is {allowed_s}): {}",
-            excess.error
+            "{name} fails all requests {from} for {time} (max_outage_seconds is {allowed_s}): {}{}",
+            excess.error,
+            worst.client.suspect(model)
         ),
     })
 }

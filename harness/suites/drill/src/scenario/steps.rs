@@ -67,7 +67,12 @@ impl Session {
             Operation::Patch { path, patch } => self.send_patch(path, patch).await,
             Operation::Delete { path } => {
                 lock(&self.state).applied.remove(path);
-                admin.delete(path).await
+                let result = admin.delete(path).await;
+                // Only a step that names a workload means that it should have no pods.
+                if let Some(workload) = admin.model.workloads.iter().position(|it| it.manifest.path() == *path) {
+                    admin.observer().resize(workload, 0);
+                }
+                result
             }
             Operation::DeleteOther { path } => {
                 admin.send(Method::DELETE, path, JSON, &json!({"propagationPolicy": "Background"})).await.map(drop)
@@ -106,7 +111,7 @@ impl Session {
             let old = lock(&self.state).applied.insert(new.path(), new.clone());
             let refusals = match amended.as_ref().filter(|it| it.path() == new.path()) {
                 Some(before) => {
-                    let patch = release::patch(before, &new, &before.object).unwrap_or_default();
+                    let patch = release::patch(before, &new, &before.object).unwrap_or_else(|| json!({}));
                     Vec::from_iter(self.send_patch(&new.path(), &patch).await.err().map(|it| admin.refusal(&new, &it)))
                 }
                 None => admin.apply(old.as_slice(), std::slice::from_ref(&new)).await,

@@ -86,7 +86,7 @@ pub(super) fn history(session: &Session) -> ApplicationHistory {
         .measures
         .extend(measured.into_iter().flat_map(|subject| measures(model, &run, subject, is_called(subject))));
     requests::judge(model, &run, &callers, (state.healed_ms, cause), &mut history);
-    let mut dead_ends = dead_ends::find(&session.admin.observer(), &state.applied, &view.caches);
+    let mut dead_ends = dead_ends::find(&session.admin.observer(), &state, &view.caches);
     dead_ends.retain(|new| history.unproven.iter().all(|it| it.subject != new.subject));
     history.unproven.extend(dead_ends);
     history.counts.extend(model.subjects().zip(&run.courses).map(|(subject, course)| counts(subject, course)));

@@ -7,7 +7,7 @@ use api::Object;
 use api::apps::v1::DaemonSet;
 use api::batch::v1::Job;
 use api::codec::Decode;
-use api::core::v1::{Event, Node, PersistentVolume, PersistentVolumeClaim, Pod, Service};
+use api::core::v1::{Event, Node, PersistentVolume, PersistentVolumeClaim, Pod, ResourceQuota, Service};
 use api::discovery::v1::EndpointSlice;
 use api::resource::Kinds;
 use api::storage::v1::{StorageClass, VolumeAttachment};
@@ -68,6 +68,9 @@ impl View {
             }
             follow!(Pod, Node, Service, EndpointSlice, DaemonSet);
             follow!(StorageClass, PersistentVolume, PersistentVolumeClaim, VolumeAttachment);
+            if resource.is::<ResourceQuota>() {
+                self.follow::<ResourceQuota>(namespace, name, json);
+            }
             // A CronJob never stops making progress.
             if resource.is::<Job>()
                 && let Some(job) = self.follow::<Job>(namespace, name, json).and_then(|it| it.new::<Job>())
@@ -111,10 +114,12 @@ impl View {
     fn changed(&mut self, path: String, object: Option<Value>, workload: Option<usize>, observer: &mut Observer) {
         if let Some(index) = workload.filter(|_| self.has_begun) {
             let replicas = match (&object, observer.model.workloads[index].kind) {
-                (None, _) => Some(0),
+                (None, _) => None,
                 (Some(_), Kind::Pod) => Some(1),
                 (Some(object), _) => object["spec"]["replicas"].as_u64().and_then(|it| it.try_into().ok()),
             };
+            observer.gone.remove(&index);
+            observer.gone.extend(object.is_none().then_some(index));
             replicas.into_iter().for_each(|replicas| observer.resize(index, replicas));
         }
         match object {
