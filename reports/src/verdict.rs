@@ -266,7 +266,7 @@ impl Summary {
 
     fn assumption_lines(&self) -> Vec<String> {
         let more = self.assumptions.len().checked_sub(MAX_ASSUMPTIONS).filter(|more| *more > 0);
-        let more = more.map(|more| format!("The report has {more} more assumptions."));
+        let more = more.map(|more| format!("The report has {}.", counted(more as u64, "further assumption")));
         self.assumptions.iter().take(MAX_ASSUMPTIONS).map(|it| line("", &printable(it))).chain(more).collect()
     }
 

@@ -315,7 +315,7 @@ macro_rules! guarantee_table { ($with:ident) => { $with! {
     /// A new cluster stores no Secret in plaintext, and an older one encrypts none before all its servers are upgraded.
     C80 "encryption" Api Safety "Secrets are stored encrypted." => Cluster(apiserver::c80_encrypted_secrets::check);
     /// The API server refuses no write of a component as malformed or invalid. Denials by webhooks and policies do not
-    /// count.
+    /// count, and neither do trials of an application.
     C81 "valid writes" Api Safety "No write of a component is refused as invalid."
         => Cluster(apiserver::c81_valid_writes::check);
     /// After each step of a recorded script, responses and objects are those of Kubernetes, apart from the listed

@@ -114,7 +114,11 @@ impl Timeline {
         let step_ns = step(self.ended_ns);
         let mut marks = self.lanes.iter().flat_map(|lane| &lane.marks);
         let stays = marks.any(|mark| mark.sort == Sort::Fault && mark.until_ns >= self.ended_ns);
-        let end = if stays { "no new faults" } else { "end of faults" };
+        let end = match stays {
+            true => "no new faults",
+            false if self.sorts().contains(&Sort::Step) => "end of the steps",
+            false => "end of faults",
+        };
         html! {
             @for at_ns in (0..=self.ended_ns / step_ns).map(|tick| tick * step_ns) {
                 @let x = self.x(at_ns);
@@ -186,7 +190,9 @@ impl Timeline {
                 g.m.flag id=[id] data-at=(percent(flag.at_ns, self.ended_ns)) {
                     line x1=(x) x2=(x) y1="15" y2=(height) {}
                     @if let Some((at_ns, names)) = labels.get(&index) {
-                        text x=(self.x(*at_ns)) y="12" dx="4" {
+                        // A label that does not fit beside its line ends there.
+                        @let (dx, anchor) = if *at_ns < flag.at_ns { ("-4", Some("end")) } else { ("4", None) };
+                        text x=(x) y="12" dx=(dx) text-anchor=[anchor] {
                             (names[..names.len().min(FLAG_NAMES)].join(" "))
                             @if names.len() > FLAG_NAMES { " +" (names.len() - FLAG_NAMES) }
                         }

@@ -411,13 +411,29 @@ impl File {
         let built_in = Probe::ALL.map(Probe::name).into_iter().chain(Inspected::ALL.map(Inspected::name));
         let built_in = built_in.chain([crate::UNREADY_NODES, crate::PENDING_WORK]);
         let known: Vec<&str> = built_in.chain(of_application.iter().map(String::as_str)).collect();
-        if let Some(unknown) = self.accept.iter().find(|it| !known.contains(&it.get_ref().as_str())) {
-            let (word, all) = (unknown.get_ref(), known.join(", "));
-            let nearest = crate::nearest(word, &known).unwrap_or(&"");
-            let text = format!("`accept` has {word:?}; the nearest is {nearest:?}; allowed: {all}");
-            return Err(invalid_setting(unknown, text));
-        }
-        Ok(self.accept.iter().map(|it| it.get_ref().clone()).collect())
+        let kind_and_name = |text: &str| {
+            let words = Vec::from_iter(text.split([' ', '/']));
+            (words[0].to_lowercase(), words[words.len() - 1].to_owned(), words.len())
+        };
+        let resolve = |entry: &Spanned<String>| {
+            let word = entry.get_ref().as_str();
+            let (kind, name, words) = kind_and_name(word);
+            // Without its namespace, as in "Service web" or "service/web".
+            let is_meant =
+                |it: &&String| matches!(kind_and_name(it), (k, n, _) if (&k, &n, words) == (&kind, &name, 2));
+            match Vec::from_iter(of_application.iter().filter(is_meant))[..] {
+                _ if known.contains(&word) => Ok(word.to_owned()),
+                [subject] => Ok(subject.clone()),
+                _ => {
+                    let (nearest, all) = (crate::nearest(word, &known).unwrap_or(&""), known.join(", "));
+                    Err(invalid_setting(
+                        entry,
+                        format!("`accept` has {word:?}; the nearest is {nearest:?}; allowed: {all}"),
+                    ))
+                }
+            }
+        };
+        self.accept.iter().map(resolve).collect()
     }
 
     fn check_no_application(&self, changes: &[ChangeStep]) -> Result<(), InvalidSetting> {

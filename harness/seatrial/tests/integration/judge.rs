@@ -21,6 +21,7 @@ spec:
       - name: web
         image: 'web:1'
         imagePullPolicy: Always
+        resources: {requests: {cpu: 100m}}
         envFrom: [{configMapRef: {name: web}}]
         ports: [{name: http, containerPort: 80}]
         readinessProbe: {httpGet: {port: 80}, periodSeconds: 2}
@@ -48,6 +49,14 @@ const LARGE: &str = "{apiVersion: batch/v1, kind: CronJob, metadata: {name: repo
   jobTemplate: {spec: {template: {spec: {restartPolicy: Never,
     containers: [{name: report, image: report, resources: {requests: {cpu: 500}}}]}}}}}}";
 
+/// Its default limit is below the request in [`WEB`].
+const LIMITS: &str = "{apiVersion: v1, kind: LimitRange, metadata: {name: small},
+  spec: {limits: [{type: Container, default: {cpu: 50m}}]}}";
+
+/// It admits nobody to a copy of [`WEB`].
+const SHUT: &str = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: shut},
+  spec: {podSelector: {matchLabels: {app: db}}}}";
+
 /// It allows all pods of the namespace, but not cluster DNS.
 const NO_DNS: &str = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed},
   spec: {podSelector: {}, policyTypes: [Egress], egress: [{to: [{podSelector: {}}]}]}}";
@@ -58,6 +67,8 @@ const HARMFUL: &[(&str, &str)] = &[
     ("patch = 'service/web', with.spec.ports = [{ port = 80, '$patch' = 'delete' }, { port = 81 }]", "port 80"),
     ("delete = 'cm/web'", "ConfigMap web"),
     ("patch = 'ns/default', with.metadata.labels.'pod-security.kubernetes.io/enforce' = 'restricted'", "PodSecurity"),
+    ("apply = 'limits.yaml'", "must be less than or equal"),
+    ("apply = 'shut.yaml'", "no client reaches Service db"),
     ("apply = 'large.yaml'", "requests more than"),
     ("apply = 'webhook.yaml'", "dead.example.com"),
     ("apply = 'stray.yaml'", "still fail"),
@@ -67,7 +78,8 @@ const HARMFUL: &[(&str, &str)] = &[
 fn folder(name: &str) -> Folder {
     let folder = Folder::new(name);
     let files = [("web", WEB), ("stray", STRAY), ("webhook", DEAD_WEBHOOK), ("large", LARGE), ("closed", NO_DNS)];
-    for (file, text) in files {
+    let shut = format!("{SHUT}\n---\n{}", WEB.replace("web", "db"));
+    for (file, text) in files.into_iter().chain([("limits", LIMITS), ("shut", &shut)]) {
         fs::write(folder.0.join(format!("{file}.yaml")), text).unwrap();
     }
     folder

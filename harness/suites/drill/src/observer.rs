@@ -8,7 +8,7 @@ use crate::course::{Cause, Course};
 use crate::hooks::UPGRADE;
 use crate::outcome::Event;
 use crate::state::{Disruption, MAX_WAIT, Replica, Stage, State, is_preempted, stage};
-use crate::traffic::{ANY_PORT, Traffic};
+use crate::traffic::Traffic;
 use crate::workload::containers::{Version, pre_stop_seconds, replica_of};
 use crate::workload::{Kind, Model, Workload};
 use api::apps::v1::DaemonSet;
@@ -392,8 +392,7 @@ impl Observer {
     /// Returns whether a port of a Service has a ready pod for a call of a webhook. `blocking` is the webhook's name if
     /// a failed call blocks the request.
     pub(crate) fn call_webhook(&mut self, service: usize, port: u16, blocking: Option<&str>) -> bool {
-        let routes = self.traffic.routings[service].lagged.iter().filter(|it| it.port == port || it.port == ANY_PORT);
-        let is_served = routes.flat_map(|it| self.traffic.serving(it)).any(|it| self.is_active(&it.pod_uid));
+        let is_served = self.serves(service, port);
         if is_served {
             self.failing_webhook.take_if(|(failing, _)| *failing == service);
         } else if let Some(name) = blocking {

@@ -3,6 +3,7 @@
 use crate::application::Manifest;
 use crate::workload::{Model, Service};
 use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A Service, or one path of an Ingress.
 #[derive(Clone, Debug)]
@@ -12,6 +13,8 @@ pub(crate) struct Route {
     /// The number of the Service that responds. Its expectations apply.
     pub service: usize,
     pub url: Option<Url>,
+    /// True if a step creates it or its Service. It is called only after the last step.
+    pub is_added: bool,
 }
 
 /// The address of a request to an Ingress.
@@ -27,9 +30,17 @@ pub(crate) fn all(model: &Model) -> Vec<Route> {
         return Vec::new();
     }
     let called = model.services.iter().enumerate().filter(|(_, service)| is_called(model, service));
-    let mut routes: Vec<_> =
-        called.map(|(service, it)| Route { name: it.subject.to_string(), service, url: None }).collect();
-    for ingress in model.application.objects.iter().filter(|it| it.kind() == "Ingress") {
+    let is_added = |service: usize| !is_installed(model, &model.services[service].manifest);
+    let mut routes = Vec::from_iter(called.map(|(service, it)| Route {
+        name: it.subject.to_string(),
+        service,
+        url: None,
+        is_added: is_added(service),
+    }));
+    let is_ingress = |it: &&Manifest| it.kind() == "Ingress";
+    let added = model.application.later.iter().flatten().filter(is_ingress).filter(|it| !is_installed(model, it));
+    let added = BTreeMap::from_iter(added.map(|it| (it.path(), it)));
+    for ingress in model.application.objects.iter().filter(is_ingress).chain(added.into_values()) {
         for (backend, url) in urls(ingress) {
             let is_backend = |it: &Service| {
                 backend["service"]["name"] == *it.subject.name
@@ -41,6 +52,7 @@ pub(crate) fn all(model: &Model) -> Vec<Route> {
                 name: ingress.subject().to_string(),
                 service,
                 url: Some(url),
+                is_added: is_added(service) || !is_installed(model, ingress),
             }));
         }
     }
@@ -52,16 +64,15 @@ pub(crate) fn assumption(model: &Model) -> Option<String> {
     let routes = all(model);
     let objects = model.application.all().filter(|it| matches!(it.kind(), "Service" | "Ingress"));
     let names = objects.map(|it| it.subject().to_string()).filter(|name| routes.iter().all(|it| it.name != *name));
-    let names = Vec::from_iter(std::collections::BTreeSet::from_iter(names)).join(", ");
+    let names = Vec::from_iter(BTreeSet::from_iter(names)).join(", ");
     (!names.is_empty()).then(|| format!("No requests are sent to {names}."))
 }
 
-/// Hollow containers speak only TCP, and leave the node's own ports to its Ingress controller. The clients of a local
-/// Service are on each node, and not in each zone.
+/// Hollow containers speak only TCP, and leave the node's own ports to its Ingress controller. A local Service is
+/// meant to fail on nodes without its pods.
 fn is_called(model: &Model, service: &Service) -> bool {
     let spec = service.spec();
     items(&spec["ports"]).any(|port| port["protocol"].as_str().is_none_or(|it| it == "TCP"))
-        && is_installed(model, &service.manifest)
         && spec["internalTrafficPolicy"] != "Local"
         && service.workloads.iter().all(|it| model.workloads[*it].pod.host_network != Some(true))
 }

@@ -1,7 +1,7 @@
 //! The pods, routes and measurements of a run at one instant. The observer keeps them, and the causes read them.
 
 use crate::course::Course;
-use crate::traffic::Traffic;
+use crate::traffic::{ANY_PORT, Traffic};
 use crate::workload::Model;
 use crate::workload::containers::Version;
 use api::ObjectExt;
@@ -23,7 +23,7 @@ pub(crate) struct State {
     pub disruption: Option<Disruption>,
     /// Workloads of which the scheduler has preempted a pod, and that have not healed since.
     pub preempted: BTreeSet<usize>,
-    /// The workloads of a scenario whose objects have been deleted.
+    /// The subjects of a scenario whose objects have been deleted.
     pub gone: BTreeSet<usize>,
     /// The Service and the name of the webhook that last blocked a request, until it works again.
     pub failing_webhook: Option<(usize, String)>,
@@ -85,6 +85,12 @@ impl State {
     /// Returns whether a pod exists, and is neither terminating nor finished.
     pub(crate) fn is_active(&self, uid: &str) -> bool {
         self.replicas.get(uid).is_some_and(|it| pod::is_active(&it.pod))
+    }
+
+    /// Returns whether a port of a Service leads to a pod that serves it, and is not terminating.
+    pub(crate) fn serves(&self, service: usize, port: u16) -> bool {
+        let routes = self.traffic.routings[service].lagged.iter().filter(|it| it.port == port || it.port == ANY_PORT);
+        routes.flat_map(|it| self.traffic.serving(it)).any(|it| self.is_active(&it.pod_uid))
     }
 
     /// Returns the node of each pod that counts for a subject.

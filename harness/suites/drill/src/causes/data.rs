@@ -34,6 +34,9 @@ pub(crate) fn of_data(state: &State, is_complete: bool) -> Vec<Defect> {
             false if is_retained(model, claim) => {
                 (Violation::DataLeft, format!("claim {name} is deleted, and its volume is retained without a claim"))
             }
+            false if model.is_scenario && is_mounted && state.claims.contains_key(claim.uid()) => {
+                (Violation::DataLost, format!("claim {name} is terminating, and its volume goes when its pod does"))
+            }
             false => {
                 (Violation::DataLost, format!("claim {name} is deleted, and its volume with it{}", keep(model, claim)))
             }

@@ -5,7 +5,7 @@ use crate::application::Mistake;
 use crate::course::{Cause, Defect};
 use crate::outcome::{Violation, Weakness};
 use crate::state::{MAX_WAIT, Replica, State};
-use crate::workload::containers::Version;
+use crate::workload::containers::{Version, without_command};
 use crate::workload::{Kind, Workload};
 use api::core::v1::{Event, PersistentVolume, PersistentVolumeClaim, Pod};
 use api::{ObjectExt, volume};
@@ -69,14 +69,14 @@ pub(crate) fn of_refusal(
 /// Blames `effect` on the webhook that last refused a request, if it is still down.
 pub(crate) fn of_webhook(state: &State, effect: &str) -> Option<Cause> {
     let (service, webhook) = state.failing_webhook.as_ref()?;
+    let mut endpoints = state.traffic.routings[*service].lagged.iter().flat_map(|it| state.traffic.serving(it));
+    let has_pods = endpoints.any(|it| state.is_active(&it.pod_uid)) && state.model.is_scenario;
     let service = &state.model.services[*service];
     if let Some(cause) = manifests::missing_webhook_port(&state.model, service) {
         return Some(Cause { text: format!("{effect}, because {}", cause.text), ..cause });
     }
-    let text = format!(
-        "{effect}, because webhook {webhook} has failurePolicy Fail and {} has no ready endpoint",
-        service.subject
-    );
+    let lack = if has_pods { "does not serve its port" } else { "has no ready endpoint" };
+    let text = format!("{effect}, because webhook {webhook} has failurePolicy Fail and {} {lack}", service.subject);
     Some(Cause { workload: *service.workloads.first()?, weakness: Weakness::Webhook, text })
 }
 
@@ -187,7 +187,7 @@ impl Evidence<'_> {
     fn last_warning(&self, pod: &Pod) -> String {
         let mut own = self.warnings.iter().filter(|it| it.involved_object.uid.as_deref() == Some(pod.uid()));
         let message = own.rfind(|it| it.reason.as_deref() != Some("BackOff")).and_then(|it| it.message.as_deref());
-        message.map(|it| format!(" ({})", clause(it))).unwrap_or_default()
+        message.map(|it| format!(" ({})", clause(without_command(it)))).unwrap_or_default()
     }
 
     fn of_waiting_pod(&self, pod: &Pod, name: &str) -> (Weakness, String) {

@@ -30,7 +30,8 @@ pub(super) fn of_loss(state: &State, index: usize, subject: usize) -> Cause {
     } else if !workload.is_probed() && replicas().any(|it| condition(state, it) == STARTING && pod::is_ready(&it.pod)) {
         (Weakness::NoReadinessProbe, missing_probe(workload))
     } else if state.courses[index].wanted == 0 {
-        (Weakness::Other, format!("{name} had been scaled to 0 or deleted"))
+        let how = if state.gone.contains(&index) { "deleted" } else { "scaled to 0" };
+        (Weakness::Other, format!("{name} had been {how}"))
     } else if counts.is_empty() {
         (Weakness::Other, format!("{name} had no pod"))
     } else {

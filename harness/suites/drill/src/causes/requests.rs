@@ -145,7 +145,9 @@ pub(super) fn of_routing(state: &State, index: usize, subject: usize) -> Option<
         state.traffic.reply(it) == Reply::NotListening
             && state.traffic.origin(&it.pod_uid).is_some_and(|it| it.0 == index)
     };
-    let (weakness, text) = if let Some(port) = state.traffic.lost_port(service).filter(|_| state.model.is_scenario) {
+    let (weakness, text) = if state.gone.contains(&subject) {
+        (Weakness::Other, "it is deleted; if nothing calls it any more, give it `ignore = true` in `expect`".to_owned())
+    } else if let Some(port) = state.traffic.lost_port(service).filter(|_| state.model.is_scenario) {
         (Weakness::WrongPort, format!("it no longer has port {port}, which its clients still call"))
     } else if let Some(backend) = backends.find(is_deaf).filter(|_| state.model.is_scenario) {
         (Weakness::WrongPort, format!("it leads to port {}, on which {name} does not listen", backend.port))

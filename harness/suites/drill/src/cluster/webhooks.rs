@@ -59,8 +59,8 @@ pub(super) fn redirect(configuration: &mut Value, model: &Model) {
 pub(crate) fn blocking<'a>(configuration: &'a Value, observer: &Observer) -> Option<&'a str> {
     let webhooks = configuration["webhooks"].as_array().into_iter().flatten();
     webhooks.filter_map(|it| it["clientConfig"]["url"].as_str()).find_map(|url| {
-        let [name, _port, service, ..] = Vec::from_iter(url.rsplit('/'))[..] else { return None };
-        let is_served = service.parse().is_ok_and(|it| !observer.traffic.working_endpoints(it).is_empty());
+        let [name, port, service, ..] = Vec::from_iter(url.rsplit('/'))[..] else { return None };
+        let is_served = service.parse().ok().zip(port.parse().ok()).is_some_and(|(it, port)| observer.serves(it, port));
         (!is_served && !name.is_empty()).then_some(name)
     })
 }

@@ -9,32 +9,21 @@ use api::codec::Decode;
 use api::core::v1::{Pod, ResourceQuota};
 use api::quota::{self, Footprint};
 use rt::lock;
-use rt::time::sleep;
 use serde_json::{Value, json};
-use std::sync::Arc;
-use std::time::Duration;
 use why::evidence::refusal_reason;
 
-/// Time between two rounds: less than a trial lasts after it has come to rest.
-const INTERVAL: Duration = Duration::from_secs(15);
-
-const FORBIDDEN: u16 = 403;
-
 impl Session {
-    /// Keeps the refusals up to date until the trial ends.
-    pub(super) async fn keep_trying_pods(self: Arc<Self>) {
-        loop {
-            let applied = Vec::from_iter(lock(&self.state).applied.values().cloned());
-            for workload in applied.iter().filter(|it| dead_ends::needs_pods(&self.admin.observer(), it)) {
-                let pod = pod_of(workload);
-                let path = Pod::resource().path(workload.namespace(), "") + "?dryRun=All";
-                let refusal = post(&self.admin.client, &path, &pod).await.err().filter(|it| it.code() == FORBIDDEN);
-                let refusal = refusal.filter(|_| !self.fills_quota(workload, &pod));
-                let refused = &mut lock(&self.state).refused;
-                refused.remove(&workload.path());
-                refused.extend(refusal.map(|it| (workload.path(), refusal_reason(&it.to_string()).to_string())));
-            }
-            sleep(INTERVAL).await;
+    /// Notes the workloads whose next pod would be refused.
+    pub(super) async fn try_pods(&self) {
+        let applied = Vec::from_iter(lock(&self.state).applied.values().cloned());
+        for workload in applied.iter().filter(|it| dead_ends::needs_pods(&self.admin.observer(), it)) {
+            let pod = pod_of(workload);
+            let path = Pod::resource().path(workload.namespace(), "") + "?dryRun=All";
+            let refusal = post(&self.admin.client, &path, &pod).await.err().filter(client::Error::is_refusal);
+            let refusal = refusal.filter(|_| !self.fills_quota(workload, &pod));
+            let refused = &mut lock(&self.state).refused;
+            refused.remove(&workload.path());
+            refused.extend(refusal.map(|it| (workload.path(), refusal_reason(&it.to_string()).to_string())));
         }
     }
 
@@ -59,9 +48,13 @@ impl Session {
 fn pod_of(workload: &Manifest) -> Value {
     let mut pod = workload.template().clone();
     api::patch::merge(&mut pod, json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "replacement"}}));
-    let claims = workload.object["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten();
-    let claims = claims.map(|it| &it["metadata"]["name"]);
-    let claims = claims.map(|name| json!({"name": name, "persistentVolumeClaim": {"claimName": name}}));
-    pod["spec"]["volumes"] = pod["spec"]["volumes"].as_array().into_iter().flatten().cloned().chain(claims).collect();
+    pod["metadata"]["namespace"] = workload.namespace().into();
+    let mut volumes = pod["spec"]["volumes"].as_array().cloned().unwrap_or_default();
+    for claim in workload.object["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten() {
+        let name = &claim["metadata"]["name"];
+        volumes.retain(|it| it["name"] != *name);
+        volumes.push(json!({"name": name, "persistentVolumeClaim": {"claimName": name}}));
+    }
+    pod["spec"]["volumes"] = volumes.into();
     pod
 }

@@ -115,21 +115,10 @@ impl Session {
     pub(super) async fn admit_callers(&self) {
         self.world.sleep_ns(SETTLE_NS).await;
         let model = &self.admin.model;
-        let mut clients = Vec::new();
-        {
-            let mut observer = self.admin.observer();
-            observer.traffic.watch_working_ports();
-            for route in routes::all(model) {
-                let ports: Arc<[u16]> = observer.traffic.called_ports(route.service).into();
-                // A Service without a working endpoint is a finding of its own.
-                let is_called = model.is_judged(model.workloads.len() + route.service)
-                    && !observer.traffic.working_endpoints(route.service).is_empty()
-                    && !ports.is_empty();
-                clients.extend(is_called.then_some(Client { route, ports, origin: Origin::Outside }));
-            }
-        }
-        let judged = clients.iter().filter(|it| !super::requests::limits(model, it.route.service).ignore);
-        join_all(judged.map(|client| self.admit(client))).await;
+        self.admin.observer().traffic.watch_working_ports();
+        let clients = self.clients(|route| !route.is_added);
+        let admitted = self.find_admitted(&clients).await;
+        self.add_callers(admitted);
         for call in &model.settings.calls {
             if let Err(why) = self.admit_call(call, &clients).await {
                 let text = format!("{} cannot call {} even before the first step: {why}", call.from, call.to);
@@ -139,7 +128,53 @@ impl Session {
         }
     }
 
-    async fn admit(&self, client: &Client) {
+    /// Notes which of the Services and Ingresses that steps have added no client can reach.
+    pub(super) async fn try_added_routes(&self) {
+        let applied = BTreeSet::from_iter(lock(&self.state).applied.values().map(|it| it.subject().to_string()));
+        self.find_admitted(&self.clients(|route| route.is_added && applied.contains(&route.name))).await;
+    }
+
+    /// Returns a client for each chosen route. A Service without a working endpoint is a finding of its own.
+    fn clients(&self, is_chosen: impl Fn(&Route) -> bool) -> Vec<Client> {
+        let (model, observer) = (&self.admin.model, self.admin.observer());
+        let client = |route: Route| {
+            let ports: Arc<[u16]> = observer.traffic.called_ports(route.service).into();
+            let is_called = model.is_judged(model.workloads.len() + route.service)
+                && !observer.traffic.working_endpoints(route.service).is_empty()
+                && !ports.is_empty();
+            is_called.then_some(Client { route, ports, origin: Origin::Outside })
+        };
+        routes::all(model).into_iter().filter(is_chosen).filter_map(client).collect()
+    }
+
+    /// Returns the clients that reach these routes, and notes the routes that have none.
+    async fn find_admitted(&self, clients: &[Client]) -> Vec<Client> {
+        let model = &self.admin.model;
+        let judged = clients.iter().filter(|it| !super::requests::limits(model, it.route.service).ignore);
+        let results = join_all(judged.clone().map(|client| self.admit(client))).await;
+        let (unreachable, mut admitted) = (&mut lock(&self.state).unreachable, Vec::new());
+        clients.iter().for_each(|it| drop(unreachable.remove(&it.route.name)));
+        for (Client { route: Route { name, is_added, .. }, .. }, result) in judged.zip(results) {
+            match result {
+                Ok(clients) => admitted.extend(clients),
+                Err(error) => {
+                    let when = if *is_added { "" } else { " even before the first step" };
+                    let obstacle =
+                        format!("no client reaches {name}{when} ({error}); check its NetworkPolicies and ports");
+                    let unproven = Unproven { subject: name.clone(), obstacle, cause: UnprovenCause::Application };
+                    unreachable.insert(name.clone(), unproven);
+                }
+            }
+        }
+        admitted
+    }
+
+    fn add_callers(&self, clients: Vec<Client>) {
+        lock(&self.callers).extend(clients.into_iter().map(|client| Caller { client, tally: Tally::default() }));
+    }
+
+    /// Returns the first group of clients that reaches a route, or else the error of the usual ones.
+    async fn admit(&self, client: &Client) -> Result<Vec<Client>, String> {
         let (model, route) = (&self.admin.model, &client.route);
         let mut groups: Vec<Vec<Origin>> = Vec::new();
         if route.url.is_some() {
@@ -154,20 +189,12 @@ impl Session {
             workloads.sort_by_key(|it| model.services[route.service].workloads.contains(it));
             groups.extend(workloads.into_iter().map(|it| self.pods_of(it)));
         }
-        let mut first_error = None;
-        for group in groups {
-            match self.admit_group(client, group).await {
-                Ok(()) => return,
-                Err(error) => first_error = first_error.or(Some(error)),
-            }
+        let usual = self.admit_group(client, groups.remove(0)).await;
+        if usual.is_ok() {
+            return usual;
         }
-        let obstacle = format!(
-            "no client reaches {} even before the first step ({}); check its NetworkPolicies and ports",
-            route.name,
-            first_error.unwrap_or_default()
-        );
-        let unproven = Unproven { subject: route.name.clone(), obstacle, cause: UnprovenCause::Application };
-        lock(&self.state).unreachable.insert(unproven.subject.clone(), unproven);
+        let others = join_all(groups.into_iter().map(|group| self.admit_group(client, group))).await;
+        others.into_iter().find(Result::is_ok).unwrap_or(usual)
     }
 
     async fn admit_call(&self, call: &Call, clients: &[Client]) -> Result<(), String> {
@@ -175,7 +202,7 @@ impl Session {
         let workload = model.subjects().position(|it| *it == call.from).ok_or("it has no pods")?;
         let is_it = |it: &&Client| it.route.url.is_none() && model.services[it.route.service].subject == call.to;
         let client = clients.iter().find(is_it).ok_or("no requests can be sent to it")?;
-        self.admit_group(client, self.pods_of(workload)).await?;
+        self.add_callers(self.admit_group(client, self.pods_of(workload)).await?);
         if call.is_needed {
             let mut observer = self.admin.observer();
             let pods = observer.replicas().filter(|it| it.workload == workload).map(|it| it.pod.uid().to_owned());
@@ -189,15 +216,14 @@ impl Session {
         (0..self.admin.model.application.nodes.len()).map(|node| Origin::Pods { workload, node }).collect()
     }
 
-    /// Adds a caller at each origin, if all their requests succeed. Returns the first error otherwise.
-    async fn admit_group(&self, client: &Client, origins: Vec<Origin>) -> Result<(), String> {
+    /// Returns a client at each origin, if all their requests succeed. Returns the first error otherwise.
+    async fn admit_group(&self, client: &Client, origins: Vec<Origin>) -> Result<Vec<Client>, String> {
         let clients = Vec::from_iter(origins.into_iter().map(|origin| Client { origin, ..client.clone() }));
         let requests = clients.iter().flat_map(|it| (0..ADMISSION_REQUESTS).map(move |turn| self.send(it, turn)));
         let replies: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
         replies.first().ok_or("it has no pod that runs")?;
         replies.into_iter().try_for_each(|(result, _)| result)?;
-        lock(&self.callers).extend(clients.into_iter().map(|client| Caller { client, tally: Tally::default() }));
-        Ok(())
+        Ok(clients)
     }
 
     /// Sends the requests of one client until the trial ends. One that hangs does not delay the next.

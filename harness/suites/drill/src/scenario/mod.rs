@@ -46,6 +46,8 @@ use view::View;
 const MAX_BOOT: Duration = Duration::from_secs(120);
 /// Maximum time that steps may take after the fault phase, besides the pauses of drains.
 const MAX_OVERTIME: Duration = Duration::from_secs(3_600);
+/// Time between two attempts after the last step: less than a trial lasts once it has come to rest.
+const ATTEMPT_INTERVAL: Duration = Duration::from_secs(10);
 /// The time before the end in which the application counts as at rest.
 const REST_MS: u64 = record::CONVERGE_NS / 1_000_000;
 
@@ -141,6 +143,13 @@ impl Session {
             drop(self.world.spawn("volumes", volumes::serve(model.clone(), client.clone(), informers.start())));
         }
         self.admin.install(Version::First, None).await
+    }
+
+    /// Keeps trying what no client or pod does by itself after the last step.
+    async fn keep_trying(self: Arc<Self>) {
+        loop {
+            futures::future::join3(self.try_pods(), self.try_added_routes(), sleep(ATTEMPT_INTERVAL)).await;
+        }
     }
 
     fn now_ms(&self) -> u64 {
@@ -259,7 +268,7 @@ impl simulated::Application for Session {
             }
             self.admin.observer().write_off_nodes();
             if !self.changes.is_empty() {
-                drop(self.world.spawn("admission", Arc::clone(&self).keep_trying_pods()));
+                drop(self.world.spawn("aftermath", Arc::clone(&self).keep_trying()));
             }
             let healed_ms = self.now_ms();
             lock(&self.state).healed_ms = healed_ms;
@@ -274,6 +283,7 @@ impl simulated::Application for Session {
                 && view.are_eventual_conditions_true()
                 && verdict::unsteady(&self.admin.model, &observer.courses, now_ms).next().is_none()
                 && lock(&self.callers).iter().all(|it| it.tally.failing_since(now_ms.saturating_sub(REST_MS)).is_none())
+                && lock(&self.state).unreachable.is_empty()
                 && dead_ends::find(&observer, &lock(&self.state), &view.caches).is_empty()
         };
         observer.is_stalled() || is_sound()

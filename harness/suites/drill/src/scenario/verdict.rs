@@ -219,7 +219,9 @@ fn describe(model: &Model, failure: &Failure<'_>) -> String {
     let Failure { run, subject, violation, cause, .. } = failure;
     let limits = judge::limits(model, &run.case, *subject);
     let allowed = match violation {
-        Violation::Outage => format!(" (max_outage_seconds is {})", limits.max_outage_seconds.unwrap_or(0)),
+        Violation::Outage if run.courses[*subject].last() > 0 => {
+            format!(" (max_outage_seconds is {})", limits.max_outage_seconds.unwrap_or(0))
+        }
         Violation::SlowHealing => format!(" (max_heal_seconds is {})", limits.max_heal_seconds.unwrap_or(0)),
         _ => String::new(),
     };

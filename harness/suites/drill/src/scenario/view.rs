@@ -3,6 +3,7 @@
 use crate::input::Condition;
 use crate::observer::Observer;
 use crate::workload::Kind;
+use crate::workload::containers::without_command;
 use api::Object;
 use api::apps::v1::DaemonSet;
 use api::batch::v1::Job;
@@ -86,7 +87,7 @@ impl View {
             {
                 let [kind, name, message] = [&event.involved_object.kind, &event.involved_object.name, &event.message]
                     .map(|it| it.as_deref().unwrap_or_default());
-                observer.note(None, format!("warning about {kind} {name}: {message}"));
+                observer.note(None, format!("warning about {kind} {name}: {}", without_command(message)));
             }
             let model = observer.model.clone();
             let is_it = |it: &crate::application::Manifest| {
@@ -95,6 +96,11 @@ impl View {
             let workload = model.workloads.iter().position(|it| it.kind != Kind::Job && is_it(&it.manifest));
             if workload.is_some() || resource.is::<Service>() {
                 let object = json.and_then(|json| serde_json::from_str(json).ok());
+                let service = model.services.iter().position(|it| is_it(&it.manifest));
+                if let Some(subject) = workload.or(service.map(|it| model.workloads.len() + it)) {
+                    observer.gone.remove(&subject);
+                    observer.gone.extend(json.is_none().then_some(subject));
+                }
                 self.changed(resource.path(namespace, name), object, workload, observer);
             }
         }
@@ -118,8 +124,6 @@ impl View {
                 (Some(_), Kind::Pod) => Some(1),
                 (Some(object), _) => object["spec"]["replicas"].as_u64().and_then(|it| it.try_into().ok()),
             };
-            observer.gone.remove(&index);
-            observer.gone.extend(object.is_none().then_some(index));
             replicas.into_iter().for_each(|replicas| observer.resize(index, replicas));
         }
         match object {

@@ -55,6 +55,11 @@ pub(crate) fn parse_replica(value: &str) -> Option<(usize, Version)> {
     Some((workload.parse().ok()?, version))
 }
 
+/// Shortens the warning about a failed probe, which would name the command that replaces the user's probe.
+pub(crate) fn without_command(warning: &str) -> &str {
+    warning.split(": command ").next().unwrap_or(warning)
+}
+
 /// Returns the number of a pod's workload, and its version.
 pub(crate) fn replica_of(pod: &Pod) -> Option<(usize, Version)> {
     parse_replica(pod.annotations().get(REPLICA)?)
