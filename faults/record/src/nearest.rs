@@ -3,8 +3,8 @@
 /// Returns the candidate that is most similar to `word`.
 pub fn nearest<T: AsRef<str>>(word: &str, candidates: impl IntoIterator<Item = T>) -> Option<T> {
     let word = word.to_lowercase();
-    // The first favours a common prefix, and only the second knows swapped letters in a short word.
-    let score = |it: &str| strsim::jaro_winkler(&word, it) + strsim::normalized_damerau_levenshtein(&word, it) / 4.0;
+    // Jaro and Winkler favour a common prefix, but miss two swapped letters in a short word.
+    let score = |it: &str| (strsim::damerau_levenshtein(&word, it) <= 1, strsim::jaro_winkler(&word, it));
     let scored = candidates.into_iter().map(|it| (score(&it.as_ref().to_lowercase()), it));
     scored.reduce(|best, next| if next.0 > best.0 { next } else { best }).map(|(_, candidate)| candidate)
 }

@@ -111,7 +111,7 @@ impl Report<'_> {
                 h2 { "Findings" }
                 p.note { (self.compared()) }
                 @if changes.is_empty() {
-                    p { "Nothing failed in this run or in the previous one." }
+                    p { "Nothing failed in this run" @if self.previous.is_some() { " or in the previous one" } "." }
                 } @else {
                     div.wide { table {
                         thead { tr { th { "Status" } th { "Failure" } th.n { "Trials" } th { "Seeds" } } }

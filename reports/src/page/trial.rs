@@ -119,7 +119,9 @@ fn picture(timeline: &Timeline) -> Markup {
             details.eve open {
                 summary { "Events before the " (if timeline.first.is_some() { "failure" } else { "end" }) }
                 ol {
-                    @for (at_ns, text) in &timeline.eve { li { time { (at(*at_ns)) } " " (text.trim_start_matches(&at(*at_ns))) } }
+                    @for (at_ns, text) in &timeline.eve {
+                        li { time { (at(*at_ns)) } " " (text.trim_start_matches(&at(*at_ns))) }
+                    }
                     @if let Some(first) = &timeline.first {
                         li.bad { time { (at(first.at_ns)) } " " (first.what) " fails" }
                     }

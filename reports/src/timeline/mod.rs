@@ -312,8 +312,9 @@ fn eve(record: &Record, lanes: &[Lane], at_ns: Ns) -> Vec<(Ns, String)> {
     events.dedup();
     let mut events = events.split_off(events.len().saturating_sub(MAX_PRECEDING_EVENTS));
     let of_application = record.cluster.application.iter().flat_map(|it| it.events.iter().rev());
-    events.extend(of_application.filter(|(ns, _)| *ns <= at_ns).take(MAX_PRECEDING_EVENTS).cloned());
-    events.sort();
+    let last = Vec::from_iter(of_application.filter(|(ns, _)| *ns <= at_ns).take(MAX_PRECEDING_EVENTS));
+    events.extend(last.into_iter().rev().cloned());
+    events.sort_by_key(|(ns, _)| *ns);
     events
 }
 

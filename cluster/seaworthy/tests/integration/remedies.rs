@@ -117,7 +117,8 @@ fn a_learner_with_a_closed_peer_port_is_named_and_blocks_no_token() {
     let joining = format!("--join {} --token-file server-token", c.api("s1"));
     c.start("s2", &format!("server --name s2 --data-dir s2 {addresses} {joining}"));
     until("s2 is listed", || problems(&c).contains("s2: "));
-    assert!(problems(&c).contains(&format!("{}, {}", Remedy::CheckPeerPort, c.peer("s2"))), "{}", problems(&c));
+    let advice = format!("at {}; if that lasts, {}", c.peer("s2"), Remedy::CheckPeerPort);
+    assert!(problems(&c).contains(&advice), "{}", problems(&c));
     c.kill("s2");
     c.ok("rotate server-token --data-dir s1");
     c.ok("rotate admin-token --data-dir s1");

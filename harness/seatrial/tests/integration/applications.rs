@@ -142,7 +142,7 @@ fn whatever_the_steps_leave_broken_is_unproven() {
     let folder = folder("dead-ends");
     let late = "{apiVersion: v1, kind: Service, metadata: {name: late}, spec: {selector: {a: b}, ports: [{port: 80}]}}
 ---
-{apiVersion: v1, kind: Service, metadata: {name: sound}, spec: {selector: {app: web}, ports: [{port: 80}]}}
+{apiVersion: v1, kind: Service, metadata: {name: twin}, spec: {selector: {app: web}, ports: [{port: 80}]}}
 ---
 {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed}, spec: {podSelector: {}}}
 ---
@@ -160,7 +160,8 @@ fn whatever_the_steps_leave_broken_is_unproven() {
           { at = '9s', patch = 'node/n2', with.spec.taints = [{ key = 'repair', effect = 'NoSchedule' }] },
         ]";
     let ended = run(&folder, text);
-    let accept = r#"accept = ["Service web", "Service late", "DaemonSet log", "Ingress typo", "new pods"]"#;
+    let accept =
+        r#"accept = ["Service twin", "Service web", "Service late", "DaemonSet log", "Ingress typo", "new pods"]"#;
     assert!(ended.code == Some(14) && ended.out.contains(accept), "{ended:?}");
 }
 

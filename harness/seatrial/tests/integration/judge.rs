@@ -53,6 +53,10 @@ const LARGE: &str = "{apiVersion: batch/v1, kind: CronJob, metadata: {name: repo
 const LIMITS: &str = "{apiVersion: v1, kind: LimitRange, metadata: {name: small},
   spec: {limits: [{type: Container, default: {cpu: 50m}}]}}";
 
+const JOB: &str = "{apiVersion: batch/v1, kind: Job, metadata: {name: migrate},
+  spec: {activeDeadlineSeconds: 10, ttlSecondsAfterFinished: 5, template: {spec: {restartPolicy: Never,
+    containers: [{name: migrate, image: migrate, envFrom: [{secretRef: {name: gone}}]}]}}}}";
+
 /// It admits nobody to a copy of [`WEB`].
 const SHUT: &str = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: shut},
   spec: {podSelector: {matchLabels: {app: db}}}}";
@@ -69,6 +73,8 @@ const HARMFUL: &[(&str, &str)] = &[
     ("patch = 'ns/default', with.metadata.labels.'pod-security.kubernetes.io/enforce' = 'restricted'", "PodSecurity"),
     ("apply = 'limits.yaml'", "must be less than or equal"),
     ("apply = 'shut.yaml'", "no client reaches Service db"),
+    ("apply = 'job.yaml'", "Job migrate has failed (DeadlineExceeded), because Secret gone"),
+    ("apply = 'probe.yaml'", "probes port 9999"),
     ("apply = 'large.yaml'", "requests more than"),
     ("apply = 'webhook.yaml'", "dead.example.com"),
     ("apply = 'stray.yaml'", "still fail"),
@@ -78,8 +84,10 @@ const HARMFUL: &[(&str, &str)] = &[
 fn folder(name: &str) -> Folder {
     let folder = Folder::new(name);
     let files = [("web", WEB), ("stray", STRAY), ("webhook", DEAD_WEBHOOK), ("large", LARGE), ("closed", NO_DNS)];
+    let probe = WEB.replace("httpGet: {port: 80}", "httpGet: {port: 9999}");
     let shut = format!("{SHUT}\n---\n{}", WEB.replace("web", "db"));
-    for (file, text) in files.into_iter().chain([("limits", LIMITS), ("shut", &shut)]) {
+    for (file, text) in files.into_iter().chain([("limits", LIMITS), ("job", JOB), ("shut", &shut), ("probe", &probe)])
+    {
         fs::write(folder.0.join(format!("{file}.yaml")), text).unwrap();
     }
     folder
@@ -220,4 +228,18 @@ fn a_workload_is_not_ready_without_the_service_that_it_needs() {
     let text = "calls = [{ from = 'web', to = 'db', needed = true }]\nsteps = [{ at = '1s', apply = 'closed.yaml' }]";
     let ended = folder.scenario(&format!("{HEAD}{text}"));
     assert!(ended.code == Some(11) && ended.out.contains("did not reach a Service that they need"), "{ended:?}");
+}
+
+#[test]
+#[ignore = "needs time: a sweep"]
+fn a_step_may_close_a_service_to_all_but_its_named_callers() {
+    let folder = folder("restricted");
+    fs::write(folder.0.join("web.yaml"), format!("{WEB}---\n{}", WEB.replace("web", "db"))).unwrap();
+    let text = "calls = [{ from = 'web', to = 'db' }]\nsteps = [{ at = '1s', apply = 'only.yaml' }]";
+    for (app, code) in [("web", 0), ("typo", 11)] {
+        let rule = format!("db}}}}, ingress: [{{from: [{{podSelector: {{matchLabels: {{app: {app}}}}}}}]}}]");
+        fs::write(folder.0.join("only.yaml"), SHUT.replace("db}}", &rule)).unwrap();
+        let ended = folder.scenario(&format!("{HEAD}{text}"));
+        assert_eq!(ended.code, Some(code), "{ended:?}");
+    }
 }

@@ -20,7 +20,7 @@
 //! | `judge` | runs against expectations |
 //! | `cluster` | the simulated cluster and its administrator |
 //! | `observer`, `causes`, `state`, `traffic`, `course` | measurements and their explanations |
-//! | `trials`, `input`, `routes`, `workload`, `hooks` | what is run |
+//! | `trials`, `input`, `routes`, `workload`, `hooks`, `three_way` | what is run |
 //! | `application`, `settings`, `outcome` | plain data |
 //!
 //! **Invariant:** there are no import cycles (`the_drills_modules_import_one_way`).
@@ -46,6 +46,7 @@ pub mod settings;
 mod state;
 pub mod suite;
 mod targets;
+mod three_way;
 mod traffic;
 mod trials;
 mod workload;

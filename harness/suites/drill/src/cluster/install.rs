@@ -8,6 +8,7 @@ use crate::causes;
 use crate::course::{Cause, Defect};
 use crate::hooks::{self, Events, INSTALL};
 use crate::outcome::{Violation, Weakness};
+use crate::three_way;
 use crate::trials::RunError;
 use crate::workload::Kind;
 use crate::workload::containers::Version;
@@ -191,7 +192,7 @@ impl Admin {
             Err(error) if error.is_not_found() => return self.create(new).await,
             body => serde_json::from_slice(&body?).unwrap_or_default(),
         };
-        let Some(patch) = release::patch(old, new, &live) else { return Ok(()) };
+        let Some(patch) = three_way::patch(old, new, &live) else { return Ok(()) };
         // In a scenario, the size may come from an earlier step.
         if let Some(workload) = workload.filter(|_| !self.model.is_scenario) {
             self.check_replicas(workload, &live, &patch);

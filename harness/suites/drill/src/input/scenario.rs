@@ -13,8 +13,8 @@ use super::{
     CONFIGURATION, InputError, Key, Options, Snapshot, Source, WEBHOOKS, WORKLOADS, items, key, stand_ins, text,
 };
 use crate::application::{Application, BROKEN, Manifest, VERSION};
-use crate::cluster::release;
 use crate::settings::Settings;
+use crate::three_way;
 use crate::workload::{Labels, Model, POD_NAME};
 use api::core::v1::Node;
 use api::patch::PatchKind;
@@ -40,6 +40,9 @@ pub(crate) struct Input {
     pub conditions: Vec<Condition>,
     /// By the number of their step.
     pub operations: BTreeMap<u32, Operation>,
+    /// The replicas or the fields that a step sets, to follow its object in reports. They have no values.
+    #[serde(default)]
+    pub details: BTreeMap<u32, String>,
 }
 
 /// The meaning of a step. Renderings are indexes into [`Application::later`], and paths are those of the API.
@@ -141,13 +144,26 @@ pub fn read_scenario(
     let subjects = current.iter().filter(is_subject).map(|it| it.subject().to_string()).collect();
     let model = crate::workload::Model::of_scenario(application.clone(), settings.clone());
     assumptions.extend(crate::routes::assumption(&model).filter(|_| !runs_code));
-    let input = json!(Input { application, settings, conditions, operations }).to_string();
+    let details = scenario.changes.iter().filter_map(|it| Some((it.change.step, detail(it)?))).collect();
+    let input = json!(Input { application, settings, conditions, operations, details }).to_string();
     let changes = scenario.changes.iter().flat_map(|ChangeStep { change, rounds_ns, .. }| {
         rounds_ns.iter().map(|delay_ns| TimedChange { at_ns: change.at_ns + delay_ns, ..change.clone() })
     });
     let application =
         record::Application { focus: None, input, assumptions, nodes, changes: changes.collect(), runs_code };
     Ok(LoadedApplication { application, pods, subjects })
+}
+
+fn detail(step: &ChangeStep) -> Option<String> {
+    if let Some(replicas) = step.replicas {
+        return Some(format!(" to {replicas}"));
+    }
+    let (mut part, mut path) = (step.patch.as_ref()?, Vec::new());
+    while let Some((name, inner)) = part.as_table().filter(|it| it.len() == 1).and_then(|it| it.iter().next()) {
+        path.push(name.as_str());
+        part = inner;
+    }
+    (!path.is_empty()).then(|| format!(" ({})", path.join(".")))
 }
 
 /// Returns the Services that the `written` webhooks call, and that are not among the `created` objects.
@@ -327,7 +343,7 @@ impl Reader<'_> {
         for manifest in super::objects(sources)? {
             let (key, mut object) = (self.written_key(&manifest), manifest.object);
             if let Some(((schema, applied), live)) = self.patched.get_mut(&key).zip(self.written.remove(&key)) {
-                let patch = release::patch_fields(Some(schema), applied, &object, &live).into();
+                let patch = three_way::patch_fields(Some(schema), applied, &object, &live).into();
                 let merged = api::patch::apply(PatchKind::Strategic, schema, live, patch, super::MAX_BYTES);
                 *applied = std::mem::replace(&mut object, merged.map_err(|why| InputError(why.to_string()))?);
             }

@@ -4,10 +4,11 @@
 use super::{Session, dead_ends};
 use crate::application::Manifest;
 use crate::cluster::post;
-use api::ObjectExt;
+use api::batch::v1::Job;
 use api::codec::Decode;
 use api::core::v1::{Pod, ResourceQuota};
 use api::quota::{self, Footprint};
+use api::{Object, ObjectExt};
 use rt::lock;
 use serde_json::{Value, json};
 use why::evidence::refusal_reason;
@@ -18,13 +19,22 @@ impl Session {
         let applied = Vec::from_iter(lock(&self.state).applied.values().cloned());
         for workload in applied.iter().filter(|it| dead_ends::needs_pods(&self.admin.observer(), it)) {
             let pod = pod_of(workload);
-            let path = Pod::resource().path(workload.namespace(), "") + "?dryRun=All";
-            let refusal = post(&self.admin.client, &path, &pod).await.err().filter(client::Error::is_refusal);
-            let refusal = refusal.filter(|_| !self.fills_quota(workload, &pod));
+            let mut refusal =
+                self.try_to_create::<Pod>(workload, &pod).await.filter(|_| !self.fills_quota(workload, &pod));
+            if refusal.is_none() && workload.kind() == "CronJob" {
+                let job = named(workload, "batch/v1", "Job", &workload.object["spec"]["jobTemplate"]);
+                refusal = self.try_to_create::<Job>(workload, &job).await;
+            }
             let refused = &mut lock(&self.state).refused;
             refused.remove(&workload.path());
             refused.extend(refusal.map(|it| (workload.path(), refusal_reason(&it.to_string()).to_string())));
         }
+    }
+
+    /// Returns the refusal of a dry run.
+    async fn try_to_create<T: Object>(&self, workload: &Manifest, object: &Value) -> Option<client::Error> {
+        let path = T::resource().path(workload.namespace(), "") + "?dryRun=All";
+        post(&self.admin.client, &path, object).await.err().filter(client::Error::is_refusal)
     }
 
     /// Returns whether a quota lacks room only for a further pod, so that a replacement would fit.
@@ -44,11 +54,17 @@ impl Session {
     }
 }
 
+/// Turns a template of a workload into an object.
+fn named(workload: &Manifest, api_version: &str, kind: &str, template: &Value) -> Value {
+    let mut object = template.clone();
+    let metadata = json!({"name": "replacement", "namespace": workload.namespace()});
+    api::patch::merge(&mut object, json!({"apiVersion": api_version, "kind": kind, "metadata": metadata}));
+    object
+}
+
 /// Returns a pod as the controller of a workload would create it.
 fn pod_of(workload: &Manifest) -> Value {
-    let mut pod = workload.template().clone();
-    api::patch::merge(&mut pod, json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "replacement"}}));
-    pod["metadata"]["namespace"] = workload.namespace().into();
+    let mut pod = named(workload, "v1", "Pod", workload.template());
     let mut volumes = pod["spec"]["volumes"].as_array().cloned().unwrap_or_default();
     for claim in workload.object["spec"]["volumeClaimTemplates"].as_array().into_iter().flatten() {
         let name = &claim["metadata"]["name"];

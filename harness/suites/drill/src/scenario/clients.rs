@@ -11,9 +11,11 @@
 
 use super::Session;
 use super::tally::{Reply, Tally};
+use crate::application::Manifest;
+use crate::outcome::Subject;
 use crate::routes::{self, Route, Url};
 use crate::settings::Call;
-use crate::workload::Model;
+use crate::workload::{Model, Workload};
 use api::ObjectExt;
 use api::core::v1::{Node, Pod};
 use api::matching::Selector;
@@ -97,17 +99,35 @@ impl Client {
 
     /// Names a NetworkPolicy that a step has applied to either end of its requests, after a semicolon, if there is one.
     pub(super) fn suspect(&self, model: &Model) -> String {
-        let caller = if let Origin::Pods { workload, .. } = &self.origin { Some(workload) } else { None };
-        let ends = || model.services[self.route.service].workloads.iter().chain(caller).map(|it| &model.workloads[*it]);
-        let policies = model.application.later.iter().flatten().filter(|it| it.kind() == "NetworkPolicy");
-        let mut changed = policies.filter(|it| model.application.objects.iter().all(|old| old.object != it.object));
-        let found = changed.rfind(|policy| {
-            let selector = serde_json::from_value(policy.object["spec"]["podSelector"].clone()).unwrap_or_default();
-            let selector = Selector::new(Some(&selector));
-            ends().any(|it| it.subject.namespace == policy.namespace() && selector.matches(&it.labels))
-        });
-        found.map(|it| format!("; a step has applied {} to their pods", it.subject())).unwrap_or_default()
+        let (caller, hint) = match &self.origin {
+            Origin::Pods { workload, .. } => (Some(workload), ""),
+            Origin::Zone(_) => (None, ""),
+            Origin::Outside | Origin::Node(_) => (None, " (if it admits only some workloads, name them in `calls`)"),
+        };
+        let mut ends = model.services[self.route.service].workloads.iter().chain(caller);
+        let policy = ends.find_map(|it| changed_policy(model, *it));
+        policy.map(|it| format!("; a step has applied {it} to their pods{hint}")).unwrap_or_default()
     }
+}
+
+/// Returns the last NetworkPolicy that a step adds or changes, and that selects the pods of a workload.
+fn changed_policy(model: &Model, workload: usize) -> Option<Subject> {
+    let Workload { subject, labels, .. } = &model.workloads[workload];
+    let policies = model.application.later.iter().flatten().filter(|it| it.kind() == "NetworkPolicy");
+    let mut changed = policies.filter(|it| model.application.objects.iter().all(|old| old.object != it.object));
+    let selects = |policy: &&Manifest| {
+        let selector = serde_json::from_value(policy.object["spec"]["podSelector"].clone()).unwrap_or_default();
+        subject.namespace == policy.namespace() && Selector::new(Some(&selector)).matches(labels)
+    };
+    changed.rfind(selects).map(Manifest::subject)
+}
+
+/// Returns whether the steps may close a route to all but the callers that the scenario names.
+fn is_restricted(model: &Model, route: &Route) -> bool {
+    let service = &model.services[route.service];
+    route.url.is_none()
+        && model.settings.calls.iter().any(|it| it.to == service.subject)
+        && service.workloads.iter().any(|it| changed_policy(model, *it).is_some())
 }
 
 impl Session {
@@ -117,7 +137,8 @@ impl Session {
         let model = &self.admin.model;
         self.admin.observer().traffic.watch_working_ports();
         let clients = self.clients(|route| !route.is_added);
-        let admitted = self.find_admitted(&clients).await;
+        let open = Vec::from_iter(clients.iter().filter(|it| !is_restricted(model, &it.route)).cloned());
+        let admitted = self.find_admitted(&open).await;
         self.add_callers(admitted);
         for call in &model.settings.calls {
             if let Err(why) = self.admit_call(call, &clients).await {

@@ -7,7 +7,8 @@ use crate::input::missing_configuration;
 use crate::observer::Observer;
 use crate::routes;
 use crate::traffic::{ANY_PORT, Reply};
-use crate::workload::Model;
+use crate::workload::containers::Version;
+use crate::workload::{Model, ports};
 use api::ObjectExt;
 use api::apps::v1::DaemonSet;
 use api::batch::v1::Job;
@@ -34,12 +35,12 @@ pub(super) fn find(observer: &Observer, State { applied, refused, .. }: &State, 
             "DaemonSet" if had_pods(manifest) => missing_nodes(manifest, caches),
             "HorizontalPodAutoscaler" => missing_target(manifest, model),
             "Job" if !model.application.runs_code && model.subjects().all(|it| !manifest.is(it)) => {
-                unfinished_job(manifest, caches)
+                unfinished_job(manifest, applied, caches)
             }
             _ => webhooks::blocking(&manifest.object, observer)
                 .map(|name| format!("has the webhook {name}, which no pod serves and whose failurePolicy is Fail")),
         };
-        let problem = problem.or_else(|| {
+        let problem = problem.or_else(|| moved_probe(manifest, model)).or_else(|| {
             needs_pods(observer, manifest).then_some(())?;
             let refusal = || Some(format!("it would be refused ({})", refused.get(&manifest.path())?));
             let is_broken = !manifest.template()["metadata"]["annotations"][BROKEN].is_null();
@@ -102,6 +103,17 @@ fn is_barrier(taint: &Taint) -> bool {
     taint.effect != "PreferNoSchedule" && !taint.key.starts_with("node.kubernetes.io/")
 }
 
+/// A hollow container answers on whichever port is probed, so it cannot show that a probe has moved to a wrong one.
+fn moved_probe(manifest: &Manifest, model: &Model) -> Option<String> {
+    let first = model.workloads.iter().find(|it| manifest.is(&it.subject) && !model.application.runs_code)?;
+    let last = first.at(Version::of(manifest));
+    let port = ports::all_probed(last).find(|port| {
+        !first.listeners.contains_key(port)
+            && ports::all_probed(first).chain(ports::declared(last)).all(|it| it != *port)
+    })?;
+    Some(format!("now probes port {port}, which no container declares (declare it if one listens there)"))
+}
+
 fn missing_target(autoscaler: &Manifest, model: &Model) -> Option<String> {
     let [kind, name] =
         ["kind", "name"].map(|it| autoscaler.object["spec"]["scaleTargetRef"][it].as_str().unwrap_or(""));
@@ -109,11 +121,18 @@ fn missing_target(autoscaler: &Manifest, model: &Model) -> Option<String> {
     (!model.application.all().any(is_target)).then(|| format!("scales {kind} {name}, which does not exist"))
 }
 
-fn unfinished_job(manifest: &Manifest, caches: &Caches) -> Option<String> {
+fn unfinished_job(manifest: &Manifest, applied: &BTreeMap<String, Manifest>, caches: &Caches) -> Option<String> {
     let job = caches.get::<Job>(manifest.namespace(), manifest.name())?;
-    let mut conditions = job.status.iter().flat_map(|it| it.conditions.iter().flatten());
-    let is_over = conditions.any(|it| matches!(it.type_.as_str(), "Complete" | "Suspended") && it.status == "True");
-    (!is_over).then(|| "has not completed".to_owned())
+    let mut conditions =
+        job.status.iter().flat_map(|it| it.conditions.iter().flatten()).filter(|it| it.status == "True");
+    let end = conditions.find(|it| matches!(it.type_.as_str(), "Complete" | "Suspended" | "Failed"));
+    let problem = match end {
+        Some(it) if it.type_ == "Failed" => format!("has failed ({})", it.reason.as_deref().unwrap_or_default()),
+        Some(_) => return None,
+        None => "has not completed".to_owned(),
+    };
+    let why = lost_configuration(manifest, applied).or_else(|| missing_room(manifest, caches));
+    Some(problem + &why.map(|why| format!(", because {why}")).unwrap_or_default())
 }
 
 fn missing_backend(ingress: &Manifest, caches: &Caches) -> Option<String> {

@@ -8,6 +8,7 @@ use crate::course::Defect;
 use crate::drain::{Evictions, evict_all};
 use crate::input::Operation;
 use crate::outcome::Violation;
+use crate::three_way;
 use crate::workload::containers::Version;
 use api::ObjectExt;
 use api::core::v1::Pod;
@@ -26,9 +27,10 @@ use std::time::Duration;
 impl Session {
     pub(super) async fn take_step(self: Arc<Self>, change: TimedChange) {
         sleep(Duration::from_nanos(change.at_ns)).await;
+        let object = change.object.clone() + self.details.get(&change.step).map_or("", String::as_str);
         let result = match self.operations.get(&change.step) {
             Some(operation @ Operation::Drain { .. }) => self.perform(operation, &change).await,
-            Some(operation) => self.taking(&change.verb, &change.object, self.perform(operation, &change)).await,
+            Some(operation) => self.taking(&change.verb, &object, self.perform(operation, &change)).await,
             None => Err("the trial has no step with this id".to_owned()),
         };
         let at_ns = self.admin.observer().now_ms() * 1_000_000;
@@ -111,7 +113,7 @@ impl Session {
             let old = lock(&self.state).applied.insert(new.path(), new.clone());
             let refusals = match amended.as_ref().filter(|it| it.path() == new.path()) {
                 Some(before) => {
-                    let patch = release::patch(before, &new, &before.object).unwrap_or_else(|| json!({}));
+                    let patch = three_way::patch(before, &new, &before.object).unwrap_or_else(|| json!({}));
                     Vec::from_iter(self.send_patch(&new.path(), &patch).await.err().map(|it| admin.refusal(&new, &it)))
                 }
                 None => admin.apply(old.as_slice(), std::slice::from_ref(&new)).await,

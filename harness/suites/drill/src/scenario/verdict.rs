@@ -87,6 +87,10 @@ pub(super) fn history(session: &Session) -> ApplicationHistory {
         .extend(measured.into_iter().flat_map(|subject| measures(model, &run, subject, is_called(subject))));
     requests::judge(model, &run, &callers, (state.healed_ms, cause), &mut history);
     let mut dead_ends = dead_ends::find(&session.admin.observer(), &state, &view.caches);
+    // The failed requests of an Ingress do not say where it leads.
+    let is_explained =
+        |it: &Unproven| it.subject.starts_with("Ingress ") && dead_ends.iter().any(|end| end.subject == it.subject);
+    history.unproven.retain(|it| !is_explained(it));
     dead_ends.retain(|new| history.unproven.iter().all(|it| it.subject != new.subject));
     history.unproven.extend(dead_ends);
     history.counts.extend(model.subjects().zip(&run.courses).map(|(subject, course)| counts(subject, course)));
@@ -273,14 +277,17 @@ fn measures(model: &Model, run: &Run, subject: usize, is_called: bool) -> Vec<Me
         let degraded_ms = if is_called { 0 } else { course.degraded_ms(run.duration_ms) };
         return vec![outage, measure("some requests fail", degraded_ms, false)];
     }
-    // A workload that a step has deleted or scaled to zero has no outage.
-    let outages = course.periods_short_of(1, run.duration_ms);
-    let outage =
-        measure("outage", outages.iter().map(|it| it.end - it.start).sum(), course.last() < course.wanted.min(1));
-    let longest_ms = course.longest_shortage_ms(run.duration_ms);
+    // A workload that is meant to have no pods neither heals nor has an outage, unless the scenario expects none.
+    let is_limited = judge::limits(model, &run.case, subject).max_outage_seconds.is_some();
+    let outages = match is_limited {
+        true => course.periods_below(|_| 1, run.duration_ms),
+        false => course.periods_short_of(1, run.duration_ms),
+    };
+    let outage = measure("outage", outages.iter().map(|it| it.end - it.start).sum(), course.last() == 0);
     let has_service = run.courses[model.workloads.len()..].iter().any(|it| it.workloads.contains(&subject));
-    [measure("time to heal", longest_ms, course.heal_ms().is_none())]
-        .into_iter()
-        .chain((!has_service).then_some(outage))
-        .collect()
+    let healing = measure("time to heal", course.longest_shortage_ms(run.duration_ms), course.heal_ms().is_none());
+    let (is_wanted, mut measures) = (course.wanted > 0, Vec::new());
+    measures.extend(is_wanted.then_some(healing));
+    measures.extend((!has_service && (is_wanted || is_limited)).then_some(outage));
+    measures
 }

@@ -72,8 +72,9 @@ impl View {
             if resource.is::<ResourceQuota>() {
                 self.follow::<ResourceQuota>(namespace, name, json);
             }
-            // A CronJob never stops making progress.
+            // The result of a step's Job outlasts its TTL. A CronJob never stops making progress.
             if resource.is::<Job>()
+                && json.is_some()
                 && let Some(job) = self.follow::<Job>(namespace, name, json).and_then(|it| it.new::<Job>())
                 && job.metadata.owner_references.is_none()
             {

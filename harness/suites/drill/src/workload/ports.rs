@@ -5,7 +5,7 @@
 
 use super::{Kind, Service, Workload};
 use api::IntOrString;
-use api::core::v1::{Container, ContainerPort};
+use api::core::v1::{Container, ContainerPort, Probe};
 use api::pod::long_running_containers;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,10 +66,20 @@ pub(crate) fn declared(workload: &Workload) -> impl Iterator<Item = u16> {
 
 /// Returns the ports that a container's startup and readiness probes name by number.
 pub(crate) fn probed(container: &Container) -> impl Iterator<Item = u16> {
-    container.startup_probe.iter().chain(&container.readiness_probe).filter_map(|probe| match probe_port(probe)? {
+    container.startup_probe.iter().chain(&container.readiness_probe).filter_map(probe_number)
+}
+
+/// Returns the ports that any probe of a workload names by number.
+pub(crate) fn all_probed(workload: &Workload) -> impl Iterator<Item = u16> {
+    long_running_containers(&workload.pod)
+        .flat_map(|it| probed(it).chain(it.liveness_probe.iter().filter_map(probe_number)))
+}
+
+fn probe_number(probe: &Probe) -> Option<u16> {
+    match probe_port(probe)? {
         IntOrString::Int(port) => u16::try_from(port).ok(),
         IntOrString::String(_) => None,
-    })
+    }
 }
 
 /// Finds a target port that a workload declares only with another protocol than the Service uses for it. Returns its
