@@ -68,7 +68,10 @@ const NO_DNS: &str = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, me
 /// Steps after which something is wrong for good, each with what the report says about it.
 const HARMFUL: &[(&str, &str)] = &[
     ("fault = 'node-proxy', target = 'n1'", "n1 is not ready"),
-    ("patch = 'service/web', with.spec.ports = [{ port = 80, '$patch' = 'delete' }, { port = 81 }]", "port 80"),
+    (
+        "patch = 'service/web', with.spec.ports = [{ port = 80, '$patch' = 'delete' }, { port = 81 }]",
+        "host unreachable",
+    ),
     ("delete = 'cm/web'", "ConfigMap web"),
     ("patch = 'ns/default', with.metadata.labels.'pod-security.kubernetes.io/enforce' = 'restricted'", "PodSecurity"),
     ("apply = 'limits.yaml'", "must be less than or equal"),
@@ -167,14 +170,28 @@ fn every_verdict_stays_with_more_idle_time() {
 }
 
 #[test]
+#[ignore = "nightly: needs time"]
+fn every_lasting_damage_is_named_whatever_the_limits_allow() {
+    check_damage("damage-all", HARMFUL);
+}
+
+#[test]
 #[ignore = "needs time: a sweep"]
-fn lasting_damage_is_named_whatever_the_limits_allow() {
-    let folder = folder("damage");
+fn a_sample_of_lasting_damage_is_named() {
+    check_damage("damage", &[HARMFUL[3], HARMFUL[HARMFUL.len() - 2]]);
+}
+
+fn check_damage(name: &str, cases: &[(&str, &str)]) {
+    let folder = folder(name);
     let expect = "expect = [{ service = 'web', max_outage_seconds = 3000, max_failed_percent = 15 }]";
-    for (step, says) in HARMFUL {
+    let mut wrong = String::new();
+    for (step, says) in cases {
         let ended = folder.scenario(&format!("{HEAD}{expect}\nsteps = [{{ at = '100s', {step} }}]"));
-        assert!(matches!(ended.code, Some(11 | 14)) && ended.out.contains(says), "{step}: {ended:?}");
+        if !matches!(ended.code, Some(11 | 14)) || !ended.out.contains(says) {
+            wrong += &format!("{step}: {ended:?}\n\n");
+        }
     }
+    assert!(wrong.is_empty(), "{wrong}");
 }
 
 #[test]
@@ -227,7 +244,7 @@ fn a_workload_is_not_ready_without_the_service_that_it_needs() {
     fs::write(folder.0.join("web.yaml"), format!("{WEB}---\n{}", WEB.replace("web", "db"))).unwrap();
     let text = "calls = [{ from = 'web', to = 'db', needed = true }]\nsteps = [{ at = '1s', apply = 'closed.yaml' }]";
     let ended = folder.scenario(&format!("{HEAD}{text}"));
-    assert!(ended.code == Some(11) && ended.out.contains("did not reach a Service that they need"), "{ended:?}");
+    assert!(ended.code == Some(11) && ended.out.contains("does not reach Service db"), "{ended:?}");
 }
 
 #[test]

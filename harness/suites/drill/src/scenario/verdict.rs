@@ -201,8 +201,10 @@ fn run(session: &Session) -> (Run, Vec<usize>) {
         defects.extend(violation.map(|violation| Defect::new(subject, violation, cause.clone())));
     }
     defects.extend(causes::of_manifests(model, Drill::Storm).into_iter().filter(|_| state.is_up));
-    // A step that deletes something is taken to mean it.
-    if state.is_up && session.operations.values().all(|it| !matches!(it, Operation::Delete { .. })) {
+    // A step that deletes a claim or its StatefulSet is taken to mean it.
+    let has_data = |path: &str| ["/persistentvolumeclaims/", "/statefulsets/"].iter().any(|it| path.contains(it));
+    if state.is_up && session.operations.values().all(|it| !matches!(it, Operation::Delete { path } if has_data(path)))
+    {
         defects.extend(causes::of_data(&observer, obstacles.is_empty()));
     }
     // The drill only selects the explanation of a slow recovery.
