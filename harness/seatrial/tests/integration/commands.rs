@@ -219,9 +219,9 @@ fn a_run_leaves_a_report_and_compares_itself_with_the_one_before() {
 #[ignore = "needs time: a sweep"]
 fn the_first_trial_shows_a_failover_with_another_seed_too() {
     let folder = Folder::new("healing");
-    let ended = folder.run(&["run", "--scenario", "self-healing", "--seed", "2"]);
+    let ended = folder.run(&["run", "--scenario", "self-healing", "--seed", "3"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
-    check_first_trial(&folder, &ended.out, 2);
+    check_first_trial(&folder, &ended.out, 3);
 }
 
 /// Checks that a trial of `self-healing` has judged a failover, and shows it on one screen.
@@ -231,8 +231,7 @@ pub fn check_first_trial(folder: &Folder, output: &str, seed: u64) {
     let (_, failover) = output.split_once(" 1  pods ran elsewhere after ").expect(output);
     let seconds: u32 = failover.split(' ').next().unwrap().parse().unwrap();
     // Kubernetes gives a node 50 s from its last heartbeat, which is up to 10 s old. The pods tolerate another 20 s.
-    // The hung controllers may delay that, because their successor has a backoff of up to 36 s.
-    assert!((60..110).contains(&seconds), "{output}");
+    assert!((60..90).contains(&seconds), "{output}");
     let text = |name: &str| fs::read_to_string(folder.0.join("target/trials").join(name)).unwrap();
     let facts: serde_json::Value = serde_json::from_str(&text("report.json")).unwrap();
     let c38 = facts["guarantees"].as_array().unwrap().iter().find(|row| row["id"] == "C38").unwrap();

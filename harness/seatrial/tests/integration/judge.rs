@@ -80,7 +80,7 @@ const HARMFUL: &[(&str, &str)] = &[
     ("apply = 'probe.yaml'", "probes port 9999"),
     ("apply = 'large.yaml'", "requests more than"),
     ("apply = 'webhook.yaml'", "dead.example.com"),
-    ("apply = 'stray.yaml'", "still fail"),
+    ("apply = 'stray.yaml'", "max_failed_percent is 15"),
     ("fault = 'container-slow', target = 'pod:app=web', delay = '4s'", "2 of 3 replicas"),
 ];
 
