@@ -95,7 +95,11 @@ fn problems<'a>(world: &World<'a>, member: u32, at_ns: Ns) -> &'a [String] {
 fn uses_up_tolerance(world: &World<'_>, injection: &Injection) -> bool {
     let only_slows = world.record.breaks(injection, &[Speed]);
     let harm = exclusions::harm(world.record, injection);
-    let cuts = harm.severed.iter().any(|link| matches!(link, (Host::Member(_), Host::Member(_))));
+    // The target of a bridge or a ring keeps its own links, so no alarm can name it.
+    let cuts = harm.severed.iter().any(|link| match link {
+        (Host::Member(from), Host::Member(to)) => injection.members.iter().any(|it| it == from || it == to),
+        _ => false,
+    });
     let disables = harm.impaired.is_some_and(|work| work <= Work::Watching);
     world.record.config.members == 3 && injection.members.len() == 1 && (cuts || disables) && !only_slows
 }
