@@ -3,14 +3,19 @@
 use super::probes::{BARS, NAME_CHARACTERS, counts_lane, mark};
 use super::{Lane, Mark, Rows, STRIP, Sort, words};
 use crate::text::shortened;
-use record::{ApplicationHistory, Record, Requests, TakenStep};
+use record::{ApplicationHistory, Ns, Record, Requests, TakenStep};
 use std::cmp::Reverse;
 
 /// Maximum number of Services and Ingresses with a lane of requests, and of subjects with one of replicas.
 const MAX_SUBJECTS: usize = 8;
 
 /// Number of characters that fit across the timeline before zooming.
-pub(super) const LINE_CHARACTERS: u64 = 130;
+const LINE_CHARACTERS: u64 = 130;
+
+/// Returns the time that the label of a step covers on a timeline that ends at `ended_ns`.
+pub(super) fn label_ns(label: &str, ended_ns: Ns) -> Ns {
+    ended_ns / LINE_CHARACTERS * (label.len() as u64 + 1)
+}
 
 pub(super) fn lanes(record: &Record) -> Vec<Lane> {
     let Some(history) = &record.cluster.application else { return Vec::new() };
@@ -35,7 +40,7 @@ fn steps(record: &Record, history: &ApplicationHistory) -> Option<Lane> {
     let marks = history.steps.iter().map(|TakenStep { verb, object, from_ns, until_ns }| {
         let label = format!("{verb} {object}");
         let step = mark(Sort::Step, words::OK, *from_ns, *until_ns, &label);
-        let label_ns = record.ended_ns / LINE_CHARACTERS * (label.len() as u64 + 1);
+        let label_ns = label_ns(&label, record.ended_ns);
         let row = match until_ns + label_ns {
             end_ns if end_ns <= record.ended_ns => rows.place(*from_ns, end_ns),
             _ => rows.place(from_ns.saturating_sub(label_ns), *until_ns),

@@ -155,7 +155,7 @@ impl Timeline {
         let Mark { sort, shade, y, height, label, title, .. } = mark;
         let x = self.x(mark.from_ns);
         let width = self.width(mark);
-        let label_ns = self.ended_ns / super::application::LINE_CHARACTERS * (label.len() as u64 + 1);
+        let label_ns = super::application::label_ns(label, self.ended_ns);
         html! {
             g.m.(sort.class()).(shade) {
                 rect x=(x) y=(y) width=(width) height=(height) {}

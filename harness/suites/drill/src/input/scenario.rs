@@ -154,11 +154,13 @@ pub fn read_scenario(
     Ok(LoadedApplication { application, pods, subjects })
 }
 
+/// Returns the entry of a step in [`Input::details`].
 fn detail(step: &ChangeStep) -> Option<String> {
     if let Some(replicas) = step.replicas {
         return Some(format!(" to {replicas}"));
     }
-    let (mut part, mut path) = (step.patch.as_ref()?, Vec::new());
+    let mut part = step.patch.as_ref()?;
+    let mut path = Vec::new();
     while let Some((name, inner)) = part.as_table().filter(|it| it.len() == 1).and_then(|it| it.iter().next()) {
         path.push(name.as_str());
         part = inner;
@@ -341,7 +343,8 @@ impl Reader<'_> {
     fn add_written(&mut self, sources: &[Source]) -> Result<BTreeSet<Key>, InputError> {
         let mut keys = BTreeSet::new();
         for manifest in super::objects(sources)? {
-            let (key, mut object) = (self.written_key(&manifest), manifest.object);
+            let key = self.written_key(&manifest);
+            let mut object = manifest.object;
             if let Some(((schema, applied), live)) = self.patched.get_mut(&key).zip(self.written.remove(&key)) {
                 let patch = three_way::patch_fields(Some(schema), applied, &object, &live).into();
                 let merged = api::patch::apply(PatchKind::Strategic, schema, live, patch, super::MAX_BYTES);

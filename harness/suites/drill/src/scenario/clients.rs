@@ -173,7 +173,8 @@ impl Session {
         let model = &self.admin.model;
         let judged = clients.iter().filter(|it| !super::requests::limits(model, it.route.service).ignore);
         let results = join_all(judged.clone().map(|client| self.admit(client))).await;
-        let (unreachable, mut admitted) = (&mut lock(&self.state).unreachable, Vec::new());
+        let unreachable = &mut lock(&self.state).unreachable;
+        let mut admitted = Vec::new();
         clients.iter().for_each(|it| drop(unreachable.remove(&it.route.name)));
         for (Client { route: Route { name, is_added, .. }, .. }, result) in judged.zip(results) {
             match result {

@@ -22,7 +22,8 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) fn find(observer: &Observer, State { applied, refused, .. }: &State, caches: &Caches) -> Vec<Unproven> {
+pub(super) fn find(observer: &Observer, state: &State, caches: &Caches) -> Vec<Unproven> {
+    let applied = &state.applied;
     let (model, courses) = (&*observer.model, &observer.courses);
     let had_pods =
         |manifest: &Manifest| model.subjects().zip(courses).any(|(it, course)| manifest.is(it) && course.replicas > 0);
@@ -40,23 +41,28 @@ pub(super) fn find(observer: &Observer, State { applied, refused, .. }: &State, 
             _ => webhooks::blocking(&manifest.object, observer)
                 .map(|name| format!("has the webhook {name}, which no pod serves and whose failurePolicy is Fail")),
         };
-        let problem = problem.or_else(|| moved_probe(manifest, model)).or_else(|| {
-            needs_pods(observer, manifest).then_some(())?;
-            let refusal = || Some(format!("it would be refused ({})", refused.get(&manifest.path())?));
-            let is_broken = !manifest.template()["metadata"]["annotations"][BROKEN].is_null();
-            let why = is_broken.then(|| "its template is broken".to_owned());
-            let why = why
-                .or_else(|| lost_configuration(manifest, applied))
-                .or_else(refusal)
-                .or_else(|| missing_room(manifest, caches));
-            Some(format!("cannot start another pod, because {}", why?))
-        })?;
+        let problem = problem.or_else(|| moved_probe(manifest, model));
+        let problem = problem.or_else(|| blocked_pod(manifest, observer, state, caches))?;
         Some((manifest.subject().to_string(), format!("{} {problem}", manifest.subject())))
     });
     let of_nodes = are_all_nodes_closed(model, caches)
         .then(|| (Probe::Pod.name().to_owned(), "the steps leave every node cordoned or tainted".to_owned()));
     let unproven = |(subject, obstacle)| Unproven { subject, obstacle, cause: UnprovenCause::Application };
     of_objects.chain(of_nodes).map(unproven).collect()
+}
+
+/// Running pods do not notice that their successors could not start.
+fn blocked_pod(workload: &Manifest, observer: &Observer, state: &State, caches: &Caches) -> Option<String> {
+    if !needs_pods(observer, workload) {
+        return None;
+    }
+    let is_broken = !workload.template()["metadata"]["annotations"][BROKEN].is_null();
+    let why = is_broken
+        .then(|| "its template is broken".to_owned())
+        .or_else(|| lost_configuration(workload, &state.applied))
+        .or_else(|| state.refused.get(&workload.path()).map(|reason| format!("it would be refused ({reason})")))
+        .or_else(|| missing_room(workload, caches))?;
+    Some(format!("cannot start another pod, because {why}"))
 }
 
 /// Returns whether an object will have to create pods, at the latest when it loses one.
@@ -79,7 +85,7 @@ fn lost_configuration(workload: &Manifest, applied: &BTreeMap<String, Manifest>)
 /// Says so if a pod would fit on no node, even if that were empty and well.
 fn missing_room(workload: &Manifest, caches: &Caches) -> Option<String> {
     let spec = Pod::from_value(&json!({"spec": workload.template()["spec"]})).ok()?.spec?;
-    let (wanted, requests) = (NodeRequirement::of_pod(&spec), api::pod::requests(&spec, None));
+    let wanted = NodeRequirement::of_pod(&spec);
     let mut nodes = Vec::from_iter(caches.all::<Node>().filter(|it| wanted.matches(it.name(), it.labels())));
     if nodes.is_empty() {
         return Some("no node has the labels that it selects".to_owned());
@@ -91,6 +97,7 @@ fn missing_room(workload: &Manifest, caches: &Caches) -> Option<String> {
     if nodes.is_empty() {
         return Some("it does not tolerate the taints of its nodes".to_owned());
     }
+    let requests = api::pod::requests(&spec, None);
     let is_large = |node: &&Arc<Node>| {
         let room = api::amounts::parse(node.status.as_ref().and_then(|it| it.allocatable.as_ref()));
         requests.iter().all(|(name, amount)| *amount <= room.get(name).copied().unwrap_or_default())

@@ -288,8 +288,8 @@ fn measures(model: &Model, run: &Run, subject: usize, is_called: bool) -> Vec<Me
     let outage = measure("outage", outages.iter().map(|it| it.end - it.start).sum(), course.last() == 0);
     let has_service = run.courses[model.workloads.len()..].iter().any(|it| it.workloads.contains(&subject));
     let healing = measure("time to heal", course.longest_shortage_ms(run.duration_ms), course.heal_ms().is_none());
-    let (is_wanted, mut measures) = (course.wanted > 0, Vec::new());
-    measures.extend(is_wanted.then_some(healing));
+    let is_wanted = course.wanted > 0;
+    let mut measures = Vec::from_iter(is_wanted.then_some(healing));
     measures.extend((!has_service && (is_wanted || is_limited)).then_some(outage));
     measures
 }
