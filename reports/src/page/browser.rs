@@ -80,7 +80,9 @@ fn a_reader_clicks_through_the_page() {
             return it.left < {flag} && {flag} < it.right;
         }})()"
     );
-    assert_eq!(browser.eval(&seen), false, "the failure is beyond the edge of a phone's screen at first");
+    assert_eq!(browser.eval(&seen), true, "a timeline opens at its failure");
+    browser.eval("document.querySelector('#seed-3 .scroll').scrollLeft = 0");
+    assert_eq!(browser.eval(&seen), false, "the failure is beyond the edge of a phone's screen");
     browser.click("#seed-3 .jump");
     assert_eq!(browser.eval(&seen), true, "a jump brings it into sight");
     browser.click("#seed-3 .next");
@@ -163,7 +165,8 @@ fn a_reader_sees_the_grid_on_one_screen_and_no_covered_label() {
         browser.post("/url", &json!({"url": format!("file://{}", path.display())}));
         assert_eq!(browser.eval(&format!("document.documentElement.scrollWidth <= {width}")), true);
     }
-    assert_eq!(browser.eval("document.getElementById('grid').offsetHeight < innerHeight * 0.8"), true);
+    let heights = browser.eval("[document.getElementById('grid').offsetHeight, innerHeight]");
+    assert_eq!(browser.eval("document.getElementById('grid').offsetHeight < innerHeight * 0.8"), true, "{heights}");
 
     let shown = "[...document.querySelectorAll('#grid pre')].filter((it) => it.offsetHeight).map((it) => it.innerText)";
     browser.click(".grid a.bad");
