@@ -39,8 +39,6 @@ pub(crate) struct CutOff {
     /// The watchdog's number of checks when the first of them began.
     since_check: Option<usize>,
     stall: Option<Progress>,
-    /// True once a request has succeeded.
-    has_worked: bool,
 }
 
 /// The start of a request.
@@ -60,12 +58,11 @@ impl CutOff {
     pub(crate) fn record(&mut self, client: &Client, resource: &Resource, start: &Start, error: Option<&Error>) {
         let counts = match error {
             Some(Error::Unreachable(_)) if client.servers().is_of_node() => start.at.elapsed() < AT_ONCE,
-            // Another leader would not help with a first list that is too large.
-            Some(Error::Unreachable(_)) => self.has_worked && could_another_leader_help(client, resource),
+            Some(Error::Unreachable(_)) => could_another_leader_help(client, resource),
             Some(_) | None => false,
         };
         let Some(watchdog) = client.watchdog().filter(|_| counts) else {
-            *self = Self { has_worked: self.has_worked || error.is_none(), ..Self::default() };
+            *self = Self::default();
             return;
         };
         if watchdog.checks() >= *self.since_check.get_or_insert(start.check) + RENEWALS {
