@@ -73,6 +73,37 @@ pub enum Informer {
     FilterNamespaces,
 }
 
+impl Informer {
+    /// Returns the resource that must change for a fault of this informer to matter.
+    pub fn needs(self) -> &'static str {
+        use Informer::*;
+        match self {
+            ControllersPods | SchedulerPods | AgentPods => "pods",
+            ControllersReplicaSets => "replicasets",
+            ControllersDeployments => "deployments",
+            ControllersNodes | SchedulerNodes | AgentNodes => "nodes",
+            ControllersServices | ProxyServices => "services",
+            ControllersNamespaces | SchedulerNamespaces => "namespaces",
+            ControllersEndpointSlices | ProxyEndpointSlices => "endpointslices",
+            ControllersJobs => "jobs",
+            ControllersStatefulSets => "statefulsets",
+            ControllersDaemonSets => "daemonsets",
+            ControllersClaims | SchedulerClaims => "persistentvolumeclaims",
+            ControllersVolumes | SchedulerVolumes => "persistentvolumes",
+            ControllersQuotas => "resourcequotas",
+            ControllersBudgets => "poddisruptionbudgets",
+            ControllersAttachments => "volumeattachments",
+            ControllersCronJobs => "cronjobs",
+            ControllersRevisions => "controllerrevisions",
+            ControllersConfigMaps => "configmaps",
+            ControllersEndpoints => "endpoints",
+            ControllersAccounts => "serviceaccounts",
+            ControllersCustomObjects => "customresourcedefinitions",
+            FilterPolicies | FilterPods | FilterNamespaces => "networkpolicies",
+        }
+    }
+}
+
 impl Component {
     /// Components of members that run a control plane.
     pub const OF_MEMBERS: [Component; 33] = [

@@ -1,7 +1,7 @@
 //! Applies a schedule to a cluster: decides when each fault starts, which hosts it affects, and when it ends.
 //!
 //! ```text
-//! schedule, marks and effects of members --> Injector::advance(now) --> Cluster::begin, Cluster::end
+//! schedule, marks and effects of hosts --> Injector::advance(now) --> Cluster::begin, Cluster::end
 //!                                                                `-> `Turn`s for the log, `Injection`s for the record
 //! ```
 //!
@@ -14,6 +14,12 @@ use crate::{Cut, FaultAction};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+
+/// Stands for any mark that the trial has seen fewer than [`RARE_BELOW`] times.
+pub const RARE_MARK: &str = "*";
+
+/// Once for each server, so that what all of them do at their start does not stay rare.
+pub const RARE_BELOW: u32 = 3;
 
 /// The cluster into which an [`Injector`] injects faults.
 pub trait Cluster {
@@ -55,8 +61,10 @@ pub struct Injector<E> {
     faults_ns: Ns,
     /// Faults with a known start time, sorted so that the next one is last.
     scheduled: Vec<Due>,
-    /// Faults that wait for an event of a member, by id.
+    /// Faults that wait for an event of a host, by id.
     waiting: Vec<Fault>,
+    /// The number of times that each mark was seen while a fault waited.
+    marks: BTreeMap<String, u32>,
     active: BTreeMap<u32, Active<E>>,
     injections: Vec<Injection>,
 }
@@ -146,8 +154,8 @@ impl<E> Injector<E> {
         waiting.sort_by_key(|fault| fault.id);
         let due = |fault: Fault| Due { at_ns: fault.when.earliest(), fault, host: None };
         let scheduled = timed.into_iter().map(due).collect();
-        let mut injector =
-            Self { topology, faults_ns, scheduled, waiting, active: BTreeMap::new(), injections: Vec::new() };
+        let (marks, active, injections) = <_>::default();
+        let mut injector = Self { topology, faults_ns, scheduled, waiting, marks, active, injections };
         injector.sort();
         injector
     }
@@ -157,12 +165,22 @@ impl<E> Injector<E> {
     }
 
     /// Schedules the faults that wait for this mark. Returns whether there are any.
-    pub fn marked(&mut self, at_ns: Ns, member: u32, text: &str) -> bool {
+    pub fn marked(&mut self, at_ns: Ns, host: Host, text: &str) -> bool {
+        if self.waiting.is_empty() {
+            return false;
+        }
+        let seen = self.marks.entry(text.to_owned()).or_default();
+        *seen = seen.saturating_add(1);
+        // One rare mark starts one fault, so that the others wait for the next.
+        let mut is_rare = *seen <= RARE_BELOW;
         let before = self.scheduled.len();
         self.waiting.retain(|fault| match &fault.when {
-            Trigger::Marked { from, mark, delay_ns } if mark == text && at_ns >= *from => {
-                let host = Some(Host::Member(member));
-                self.scheduled.push(Due { at_ns: at_ns + delay_ns, fault: fault.clone(), host });
+            Trigger::Marked { from, mark, delay_ns }
+                if at_ns >= *from
+                    && fault.awaits_node() == host.node().is_some()
+                    && (mark == text || (mark == RARE_MARK && std::mem::take(&mut is_rare))) =>
+            {
+                self.scheduled.push(Due { at_ns: at_ns + delay_ns, fault: fault.clone(), host: Some(host) });
                 false
             }
             Trigger::At(_) | Trigger::Marked { .. } | Trigger::Effect { .. } => true,
@@ -326,14 +344,23 @@ mod tests {
     #[test]
     fn fault_starts_with_a_delay_after_its_mark() {
         let mut injector = injector(Trigger::Marked { from: 10, mark: "vote granted".into(), delay_ns: 3 });
-        assert!(!injector.marked(9, 0, "vote granted"), "too early");
-        assert!(!injector.marked(11, 0, "torn tail cut"), "another mark");
-        assert!(injector.marked(13, 2, "vote granted"));
-        assert!(!injector.marked(14, 1, "vote granted"), "only once");
+        assert!(!injector.marked(9, Host::Member(0), "vote granted"), "too early");
+        assert!(!injector.marked(11, Host::Member(0), "torn tail cut"), "another mark");
+        assert!(injector.marked(13, Host::Member(2), "vote granted"));
+        assert!(!injector.marked(14, Host::Member(1), "vote granted"), "only once");
         assert_eq!(injector.next_ns(), Some(16));
         assert_eq!(injector.advance(15, &NoopCluster), []);
         assert_eq!(affected_members(&injector.advance(16, &NoopCluster)), [[2]]);
         assert_eq!(injector.advance(21, &NoopCluster), [Turn::Healed(7)]);
+    }
+
+    #[test]
+    fn a_rare_mark_is_one_that_was_hardly_seen() {
+        let mut injector = injector(Trigger::Marked { from: 10, mark: RARE_MARK.into(), delay_ns: 0 });
+        (0..RARE_BELOW).for_each(|_| assert!(!injector.marked(9, Host::Member(0), "vote granted")));
+        assert!(!injector.marked(11, Host::Member(0), "vote granted"), "it is common by now");
+        assert!(!injector.marked(12, Host::Node(0), "pod adopted"), "this kind hits servers");
+        assert!(injector.marked(13, Host::Member(1), "torn tail cut"));
     }
 
     #[test]

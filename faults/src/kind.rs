@@ -535,6 +535,11 @@ impl Kind {
         !matches!(self, Frozen | WebhookHang | NodeShutdown | RulesFlush | PartitionBetween | BadNeighbour | Poison)
     }
 
+    /// Returns whether this kind hits only the machine or the agent of a node.
+    pub fn is_of_nodes(self) -> bool {
+        self.name().starts_with("node-")
+    }
+
     /// Returns whether a fault of this kind is load that clients cause.
     pub fn is_load(self) -> bool {
         self.breaks(Assumption::NoLoad, None)

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 
 mod action;
 pub mod aim;
+pub mod aimed;
 mod assumption;
 pub mod calls;
 mod cloud;
@@ -24,7 +25,6 @@ mod draw;
 mod example;
 pub mod injector;
 mod kind;
-mod lasting;
 mod long;
 pub mod matrix;
 mod members;
@@ -45,7 +45,6 @@ pub use consequences::{
 pub use draw::{Hosts, MOMENTS, Swarm, draw};
 pub use injector::{Injection, Injector};
 pub use kind::{Kind, Needs, Real, Row, Scope, Simulators};
-pub use lasting::lasting;
 pub use long::{Failover, prolong};
 pub use members::freeze;
 pub use membership::MembershipFault;
@@ -89,6 +88,11 @@ impl Fault {
         *from += ns;
     }
 
+    /// Returns whether a mark that the fault waits for must come from a node.
+    pub fn awaits_node(&self) -> bool {
+        self.kind.is_of_nodes() && *self.what.target() == Target::Marked
+    }
+
     /// Returns whether the fault stays on after the fault phase.
     pub fn outlasts(&self) -> bool {
         self.kind.outlasts() || self.for_ns >= FOREVER_NS
@@ -101,11 +105,12 @@ impl Fault {
 pub enum Trigger {
     /// At this time.
     At(Ns),
-    /// `delay_ns` after a member first emits the mark `mark`, counting from `from`. [`Target::Marked`] is the member
-    /// that emitted it.
+    /// `delay_ns` after a host first emits the mark `mark`, counting from `from`. [`Target::Marked`] is the host that
+    /// emitted it. With that target, a kind of nodes waits for a node. All other faults wait for a member.
     Marked {
         /// Earliest time of the mark.
         from: Ns,
+        /// The text of the mark, or [`injector::RARE_MARK`].
         mark: String,
         delay_ns: Ns,
     },

@@ -11,8 +11,8 @@ use crate::{Fault, FaultAction, Hosts, Kind, Ns, Schedule, Target, Trigger};
 use std::collections::BTreeSet;
 
 /// Shortest and longest duration of such a fault.
-const LONG_NS: Ns = 110 * SECOND;
-const LONGEST_NS: Ns = 200 * SECOND;
+pub(crate) const LONG_NS: Ns = 110 * SECOND;
+pub(crate) const LONGEST_NS: Ns = 200 * SECOND;
 
 /// Share of the seeds with a [`Failover`], and the share of those in which it meets other faults and busy users, in
 /// thousandths.

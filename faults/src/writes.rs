@@ -53,7 +53,7 @@ impl Draw {
         self.at_any_time_or_last(for_ns, what);
     }
 
-    pub(crate) fn failing_writes(&mut self) -> FailingWrites {
+    fn failing_writes(&mut self) -> FailingWrites {
         let resource = match self.between(0, 17) {
             0..=5 => WrittenResource::Pods,
             6 => WrittenResource::ReplicaSets,

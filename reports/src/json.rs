@@ -9,6 +9,7 @@ use crate::findings::Finding;
 use crate::grid::Grid;
 use crate::probes::ProbeTally;
 use crate::run::Run;
+use crate::small::SmallCases;
 use crate::summary::{Clusters, FaultCount, Operations, Summary, Tally};
 use record::{Guarantee, Ns, Probe, Side};
 use serde::Serialize;
@@ -66,6 +67,8 @@ struct Facts<'a> {
     /// For the sweep of calls, whether a fault has hit each pair that was tried.
     #[serde(skip_serializing_if = "SweptCalls::is_empty")]
     calls: &'a SweptCalls,
+    #[serde(skip_serializing_if = "SmallCases::is_empty")]
+    small: &'a SmallCases,
     #[serde(skip_serializing_if = "Option::is_none")]
     grid: Option<Grid>,
 }
@@ -171,6 +174,7 @@ impl Summary {
             lost_seeds: &self.lost_seeds,
             findings: self.findings(),
             calls: &self.calls,
+            small: &self.small,
             grid: self.matrix(),
         }
     }

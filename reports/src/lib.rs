@@ -3,7 +3,6 @@
 //! ```text
 //! worker processes: checked Record -> Summary --merge--> Summary of the run -> verdict, table, json, exit_code
 //!                   a failed Record -> failure_line, Timeline
-//!                   any Record -> situations, to compare policies
 //! Run, Summary, Previous -> Report -> report.json, junit.xml, summary.md;  with Timelines -> index.html
 //! Alarms, Summary -> Triage -> the summary and the page of a nightly run
 //! ```
@@ -32,7 +31,7 @@ mod page;
 mod probes;
 mod reigns;
 mod run;
-mod situations;
+mod small;
 mod summary;
 mod table;
 mod text;
@@ -53,7 +52,7 @@ pub use healing::{Healing, seconds};
 pub use page::{Shrunk, Trial, trial_page, trial_page_with};
 pub use probes::{Longest, ProbeTally};
 pub use run::{Run, Seeds, quoted};
-pub use situations::situations;
+pub use small::SmallCases;
 pub use summary::{
     ALL_EXERCISED_FROM, CRASH, Clusters, DIVERGENCE, FaultCount, Happening, Operations, Summary, Tally, exit_code,
 };

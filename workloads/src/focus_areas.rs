@@ -8,6 +8,7 @@
 //! **Invariant:** consecutive seeds go through all focus areas (`consecutive_seeds_go_through_all_focus_areas`).
 
 use record::{Config, Kind, UserWorkload};
+use std::collections::BTreeSet;
 
 /// The user workloads and faults that concern one part of the product.
 #[derive(Debug)]
@@ -36,6 +37,13 @@ impl FocusArea {
         FOCUS_AREAS
             .iter()
             .any(|focus_area| focus_area.always.contains(&workload) || focus_area.often.contains(&workload))
+    }
+
+    /// Returns the other workloads of the focus areas that have this one, each once. An idle cluster would slow it down.
+    pub fn companions(workload: UserWorkload) -> Vec<UserWorkload> {
+        let areas = FOCUS_AREAS.iter().map(|it| [it.always, it.often].concat());
+        let all = areas.filter(|it| it.contains(&workload)).flatten();
+        Vec::from_iter(BTreeSet::from_iter(all.filter(|it| ![workload, UserWorkload::IdleCluster].contains(it))))
     }
 
     fn of_seed(seed: u64) -> &'static Self {
@@ -168,7 +176,6 @@ static FOCUS_AREAS: [FocusArea; 13] = {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
 
     #[test]
     fn consecutive_seeds_go_through_all_focus_areas() {

@@ -76,6 +76,12 @@ pub enum CaseError {
 }
 
 impl Case {
+    /// Returns the case of a seed's trial, in which no failure is known.
+    pub fn of(config: Config, seed: u64, Schedule { faults }: Schedule) -> Self {
+        let (format, fails) = (CASE_FORMAT, String::new());
+        Self { format, fails, seed, executor_seed: seed, machine_seed: None, twin: false, config, faults }
+    }
+
     /// Returns the faults as a schedule.
     pub fn schedule(&self) -> Schedule {
         Schedule { faults: self.faults.clone() }
@@ -259,6 +265,7 @@ mod tests {
                 application: None,
                 accepted: Vec::new(),
                 ends_at_rest: false,
+                small: None,
                 shrunk: None,
             },
             faults: vec![

@@ -237,6 +237,7 @@ impl Record {
         let has_only_steps = self.config.rules.as_ref().is_some_and(|it| it.swarm.kinds.is_empty());
         !guarantee.is_tight()
             || self.config.kind().has_fixed_faults()
+            || self.config.is_timed()
             || (has_only_steps && !self.config.has_open_end())
             || self.repetition.as_ref().is_some_and(|it| it.fails == guarantee.to_string())
     }
@@ -324,12 +325,43 @@ pub struct Config {
     /// True if `calm_ns` is only a minimum. Simulated users never leave a cluster at rest, so their trials lack it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ends_at_rest: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub small: Option<Small>,
     /// Set if the scenario is a shrunk trial. Each seed then runs a [variation](Case::varied) of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shrunk: Option<Box<Case>>,
 }
 
+/// The case that a small trial is. In a scenario it is empty, and each seed selects one.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Small {
+    /// A workload and an attack, or a mark.
+    pub case: String,
+    /// Number of the cases of its scenario.
+    pub cases: u64,
+    /// The kind of the attack.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kind: Option<Kind>,
+    /// The mark at which processes are hit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mark: Option<String>,
+    /// True if probes time the recovery from its only fault.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_timed: bool,
+}
+
 impl Config {
+    /// Returns true if the probes run. A small trial with users is judged by those alone.
+    pub fn has_probes(&self) -> bool {
+        self.small.is_none() || !self.has_users()
+    }
+
+    /// Returns true if it is a [timed](Small::is_timed) small trial.
+    pub fn is_timed(&self) -> bool {
+        self.small.as_ref().is_some_and(|it| it.is_timed)
+    }
+
     /// Returns the delay that a fault gives a host. A slow processor multiplies the usual slowdown of a server.
     pub fn delay_ns(&self, what: &FaultAction, is_server: bool) -> Ns {
         match (what, &self.cluster) {

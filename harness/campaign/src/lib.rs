@@ -47,5 +47,5 @@ pub use progress::Progress;
 pub use report::{Campaign, Output, Report, failing_cases};
 pub use runner::{Flags, Runner, Totals};
 pub use shard::{Settings, Shard};
-pub use suite::{Limit, Results, Suite, Verdict};
+pub use suite::{Results, Suite, Verdict};
 pub use worker::{Job, Outcome, call, process_cpu, serve};

@@ -7,7 +7,7 @@ use crate::pool::{Pool, Workers};
 use crate::progress::Progress;
 use crate::report::{Campaign, Output, Report, failing_cases};
 use crate::shard::{self, Settings, Shard};
-use crate::suite::{Limit, Results, Suite, Verdict};
+use crate::suite::{Results, Suite, Verdict};
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -187,7 +187,7 @@ impl Runner {
         let limit = suite.limit();
         let mut totals = Totals { cases: queue.len() as u64, ..Totals::default() };
         let mut progress = match limit {
-            Some(Limit::Wall(time) | Limit::Cpu(time)) => Progress::timed(time, S::CASES),
+            Some(time) => Progress::timed(time, S::CASES),
             None => {
                 totals.cases += suite.cases().filter(is_due).count() as u64;
                 Progress::of(totals.cases, S::CASES)
@@ -244,10 +244,8 @@ impl Runner {
                     }
                 }
             }
-            match limit {
-                Some(Limit::Wall(time)) if started.elapsed() >= time => listed = None,
-                Some(Limit::Cpu(time)) if pool.cpu >= time => listed = None,
-                Some(_) | None => {}
+            if limit.is_some_and(|time| started.elapsed() >= time) {
+                listed = None;
             }
         }
         drop(listed);

@@ -47,8 +47,8 @@ pub trait Suite {
         stable_hash(serde_json::json!(case).to_string())
     }
 
-    /// Returns the time after which no further case of the list starts.
-    fn limit(&self) -> Option<Limit> {
+    /// Returns the wall-clock time after which no further case of the list starts.
+    fn limit(&self) -> Option<Duration> {
         None
     }
 
@@ -66,15 +66,6 @@ pub enum Verdict {
     Failed(String),
     /// The case must run again, for example to confirm a failure. The suite bounds the repetitions.
     Repeat,
-}
-
-/// A limit on the time of a campaign.
-#[derive(Clone, Copy, Debug)]
-pub enum Limit {
-    /// Wall-clock time.
-    Wall(Duration),
-    /// CPU time of all workers together.
-    Cpu(Duration),
 }
 
 /// The results of a campaign or of one of its shards, with everything that the report needs.

@@ -26,7 +26,7 @@ impl Job for Divide {
 /// The numbers from 1 to 12. A failure counts once it has been repeated.
 #[derive(Default)]
 struct Numbers {
-    limit: Option<Limit>,
+    limit: Option<Duration>,
     started: Vec<u64>,
     shrunk: Vec<u64>,
     results: Found,
@@ -69,7 +69,7 @@ impl Suite for Numbers {
         Ok(())
     }
 
-    fn limit(&self) -> Option<Limit> {
+    fn limit(&self) -> Option<Duration> {
         self.limit
     }
 }
@@ -113,7 +113,7 @@ impl Directory {
     }
 }
 
-fn run(flags: &Flags, limit: Option<Limit>) -> Numbers {
+fn run(flags: &Flags, limit: Option<Duration>) -> Numbers {
     let mut suite = Numbers { limit, ..Numbers::default() };
     let mut runner = Runner::start(flags, "build", Found::SUITE).unwrap();
     runner.workers.in_process = true;
@@ -136,7 +136,7 @@ fn failures_are_repeated_shrunk_and_retried_first() {
 
     let retry = Flags { retry: Some(directory.0.path().join("first/report.json")), ..directory.flags("first") };
     assert_eq!(run(&retry, None).started, [5, 5, 10, 10, 1, 2, 3, 4, 6, 7, 8, 9, 11, 12]);
-    assert_eq!(run(&retry, Some(Limit::Wall(Duration::ZERO))).started, [5, 5, 10, 10]);
+    assert_eq!(run(&retry, Some(Duration::ZERO)).started, [5, 5, 10, 10]);
     let error = |flags: &Flags, suite| Runner::start(flags, "build", suite).unwrap_err().to_string();
     assert!(error(&retry, "letters").ends_with("it is a report of `numbers`; pass a report.json of `letters`"));
     let wrong = Flags { retry: Some(directory.0.path().join("first/junit.xml")), ..retry };

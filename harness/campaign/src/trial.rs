@@ -2,7 +2,6 @@
 
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// Name of the failure in which product code panicked or a process died.
 pub const CRASH: &str = "crash";
@@ -24,11 +23,8 @@ pub struct RunSummary {
     pub failed: Vec<String>,
     /// Name of that trial's files, without their extension.
     pub trial: Option<String>,
-    /// Number of situations that all trials together reached.
-    pub situations: u64,
-    /// Hash of each trial's log, by seed.
-    #[serde(default)]
-    pub logs: BTreeMap<u64, u64>,
+    /// The distance between two seeds of the same case, if the scenario goes through a list of cases.
+    pub period: Option<u64>,
 }
 
 /// The policy by which faults are chosen.
@@ -44,9 +40,6 @@ pub enum Policy {
 }
 
 impl Policy {
-    /// All policies, in order.
-    pub const ALL: [Self; 2] = [Self::Swarm, Self::Uniform];
-
     /// Returns the name in arguments.
     pub fn name(self) -> &'static str {
         match self {

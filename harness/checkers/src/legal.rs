@@ -79,6 +79,7 @@ pub fn empty() -> Record {
         application: None,
         accepted: Vec::new(),
         ends_at_rest: false,
+        small: None,
         shrunk: None,
     };
     Record { build: "test".into(), ..Record::new(config, 0) }

@@ -41,14 +41,10 @@ impl Case {
     /// Returns the arguments of `seatrial` that run it, with spaces between them.
     pub fn arguments(&self) -> String {
         let (name, seed) = (self.method.name(), self.seed);
-        match (&self.part, self.method) {
-            (Some(part), _) => format!("scripts --case {part}"),
-            (None, Method::Store | Method::BadWeek | Method::LastingFaults | Method::Squall) => {
-                format!("run --scenario {name} --seed {seed} --seeds 1")
-            }
-            (None, Method::Kubernetes | Method::Rest | Method::Disturbance) => {
-                format!("scripts --oracle {name} --seed {seed} --count 1")
-            }
+        match &self.part {
+            Some(part) => format!("scripts --case {part}"),
+            None if self.method.has_scripts() => format!("scripts --oracle {name} --seed {seed} --count 1"),
+            None => format!("run --scenario {name} --seed {seed} --seeds 1"),
         }
     }
 }

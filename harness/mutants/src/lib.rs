@@ -3,24 +3,21 @@
 //! ```text
 //! harness/mutants/patches/*.patch -> read, checked -> all planted in the copy -> one build -> compare hashes
 //!                                                                                         |
-//!   target/mutants/board.json, board.log <- found or not, by which guarantee <- default search, then each bug alone
+//!   target/mutants/board.json, board.log <- found or not, by which guarantee <- the default search
 //!                '-> table, exit code
 //! ```
 //!
 //! Each bug is a match arm beside the original block (`switch.rs`), and an environment variable selects the bugs of a
 //! process. So all bugs need only one build, and a build of the checkout has no trace of them.
 //!
-//! Each combination of a policy and a simulator has its own results. To compare them, each one searches for every bug.
-//!
 //! Harmless changes serve as controls: flagging one of them is a false alarm.
 //!
 //! **Invariant:** a program runs only if it reports that it was built from exactly the files of the copy (`build-hash`
 //! against [`sources::hash`]); a stale binary is refused.
 
-mod alone;
+mod bisection;
 mod case;
 pub mod cli;
-mod compare;
 mod mirror;
 pub mod patch;
 mod results;
@@ -33,14 +30,13 @@ mod switch;
 use anstream::println;
 use anyhow::{Context, bail};
 use campaign::cargo::{self, Profile};
-use campaign::trial::{CRASH, Policy, RunSummary};
-use campaign::{Exit, usage};
+use campaign::trial::{CRASH, RunSummary};
+use campaign::{Exit, Shard, usage};
 use cli::{Method, Mutants};
 use mirror::Mirror;
 use patch::{Edit, Patch};
-use record::Backend;
 use run::try_all;
-pub use score::{MutationSummary, Row, SearchLimits};
+pub use score::{MutationSummary, Row};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -55,82 +51,28 @@ const PATCH_DIRECTORY: &str = "harness/mutants/patches";
 /// Directories in which no file may name a mutant, because a harness that knows its mutants finds them too easily.
 const BLIND_DIRECTORIES: [&str; 3] = ["faults", "workloads", "harness/checkers"];
 
-/// Scenarios of a store alone.
-pub const STORES: [&str; 4] = ["store", "store-5", "busy", "calm"];
-
-/// Scenarios of a whole orchestrator.
-pub const CLUSTERS: [&str; 11] = [
-    "deployments",
-    "harbour",
-    "squall",
-    "self-healing",
-    "bad-week",
-    "lasting-faults",
-    "failing-calls",
-    "cloud",
-    "operations",
-    "conformance",
-    "conformance-storm",
-];
-
-/// The settings of the search for each mutant.
+/// The settings of the default search.
 #[derive(Clone, Copy, Debug)]
 struct SearchSetting<'a> {
-    /// CPU time of the default search, in seconds.
+    /// CPU time for all bugs together, in seconds.
     search_s: u64,
     methods: &'a [Method],
-    /// The round (a batch of newly written bugs) to run. Its bugs get only the default search.
+    /// The round (a batch of newly written bugs) whose separate results are written.
     round: Option<u32>,
-    /// True to look for the trials that a missed bug changed, which may cost as much as its search.
-    explain: bool,
-    effort: SearchLimits,
     jobs: Option<u16>,
     shrink: bool,
     /// True to reuse saved results.
     resume: bool,
 }
 
-/// A combination of a fault policy and a simulator.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Variant {
-    backend: Backend,
-    policy: Policy,
-}
-
-impl Variant {
-    /// Returns a short name.
-    fn name(self) -> String {
-        match self.backend {
-            Backend::Madsim => self.policy.name().to_owned(),
-            Backend::Turmoil => format!("{}-{}", self.backend.name(), self.policy.name()),
-        }
-    }
-
-    /// Returns the name of a file or directory that only this variant uses, in the directory of all mutants.
-    fn named(self, stem: &str) -> String {
-        if self == Self::default() { stem.to_owned() } else { format!("{stem}-{}", self.name()) }
-    }
-
-    /// Returns whether the simulator can run a patch's trials.
-    fn supports(self, patch: &Patch) -> bool {
-        self.backend == Backend::Madsim || STORES.contains(&&*patch.scenario)
-    }
-}
-
-/// The rows of mutants by variant, in order of name.
-type Rows = BTreeMap<Variant, Vec<Row>>;
-
-/// Number of mutants by which policies are compared, unless some are named.
-const HARDEST: usize = 10;
-
 /// Tries mutants, and prints the results.
 ///
 /// # Errors
-/// Fails if there is no mutant to compare policies by, or if the copy cannot be made or built.
+/// Fails if a name is unknown, or if the copy cannot be made or built.
 pub fn mutants(arguments: &Mutants) -> anyhow::Result<Exit> {
     let root = cargo::root()?;
-    let names = names_of(&root, arguments)?;
-    check_names(&names)?;
+    let &Mutants { ref names, ref methods, round, jobs, shrink, resume, .. } = arguments;
+    check_names(names)?;
     let all = read_all(&root)?;
     // All patches are planted, even if only some are tried.
     let problems = problems(&root, &all)?;
@@ -140,9 +82,9 @@ pub fn mutants(arguments: &Mutants) -> anyhow::Result<Exit> {
     }
     let all: Vec<Patch> = all.into_iter().filter_map(|(_, parsed)| parsed.ok()).collect();
     let mut patches = all.clone();
-    let is_chosen = |patch: &Patch| patch.round == arguments.round || (arguments.check && arguments.round.is_none());
+    let is_chosen = |patch: &Patch| patch.round == round || (arguments.check && round.is_none());
     patches.retain(|patch| if names.is_empty() { is_chosen(patch) } else { names.contains(&patch.name) });
-    if let Some(round) = arguments.round.filter(|_| patches.is_empty()) {
+    if let Some(round) = round.filter(|_| patches.is_empty()) {
         return Err(usage(format!("no patch in {PATCH_DIRECTORY} has the line `Round: {round}`")));
     }
     if arguments.check {
@@ -150,37 +92,16 @@ pub fn mutants(arguments: &Mutants) -> anyhow::Result<Exit> {
         println!("{} mutants and {} controls are valid and apply", bugs(&patches), patches.len() - bugs(&patches));
         return Ok(Exit::HELD);
     }
-    let effort = SearchLimits { seeds: arguments.seeds, budget_s: arguments.budget_s() };
-    let setting = SearchSetting {
-        search_s: arguments.search_s(patches.len()),
-        methods: &arguments.methods,
-        round: arguments.round,
-        explain: !names.is_empty(),
-        effort,
-        jobs: arguments.jobs,
-        shrink: arguments.shrink,
-        resume: arguments.resume,
-    };
-    let variants = variants(arguments);
-    let cannot = retain(&mut patches, |patch| variants.iter().all(|variant| variant.supports(patch)));
-    if !cannot.is_empty() {
-        eprintln!("skipped, because turmoil supports only the store: {}", cannot.join(", "));
-    }
     let sources = source_hash(&root)?;
-    let mut rows = try_all(&root, &all, &patches, &variants, setting)?;
-    if let [variant] = variants[..] {
-        let rows = rows.remove(&variant).unwrap_or_default();
-        let score = MutationSummary::of(&rows);
-        if arguments.save {
-            let names: Vec<&str> = all.iter().map(|patch| patch.name.as_str()).collect();
-            results::save(&root.join(PATCH_DIRECTORY).join(results::FILE), &rows, &names, &sources)?;
-        }
-        println!("{}", if arguments.json { score::json(&rows, &score)? } else { score::table(&rows) });
-        return Ok(if score.good() { Exit::HELD } else { Exit::SAFETY });
+    let setting = SearchSetting { search_s: arguments.search_s(), methods, round, jobs, shrink, resume };
+    let rows = try_all(&root, &all, &patches, setting)?;
+    let score = MutationSummary::of(&rows);
+    if arguments.save {
+        let names: Vec<&str> = all.iter().map(|patch| patch.name.as_str()).collect();
+        results::save(&root.join(PATCH_DIRECTORY).join(results::FILE), &rows, &names, &sources)?;
     }
-    println!("{}", if arguments.json { compare::json(&rows)? } else { compare::table(&rows) });
-    let broken = rows.values().flatten().any(|row| row.broken.is_some());
-    Ok(if broken { Exit::FAILED } else { Exit::HELD })
+    println!("{}", if arguments.json { score::json(&rows, &score)? } else { score::table(&rows) });
+    Ok(if score.good() { Exit::HELD } else { Exit::SAFETY })
 }
 
 /// Lists the bugs for people: a line for each, then the names of the controls.
@@ -198,83 +119,16 @@ fn catalogue(patches: &[Patch]) -> String {
     format!("{table}\ncontrols: {}", controls.join(", "))
 }
 
-/// Returns the variants by which mutants are searched for.
-fn variants(arguments: &Mutants) -> Vec<Variant> {
-    let policies = if arguments.compare { &Policy::ALL[..] } else { &[arguments.policy] };
-    let backends = match arguments.backend {
-        cli::Backend::Madsim => &[Backend::Madsim][..],
-        cli::Backend::Turmoil => &[Backend::Turmoil],
-        cli::Backend::Both => &[Backend::Madsim, Backend::Turmoil],
-    };
-    backends
-        .iter()
-        .flat_map(|backend| policies.iter().map(|policy| Variant { backend: *backend, policy: *policy }))
-        .collect()
-}
-
-/// Removes the patches for which `keeps` returns false, and returns their names.
-fn retain(patches: &mut Vec<Patch>, keeps: impl Fn(&Patch) -> bool) -> Vec<String> {
-    let names = patches.iter().filter(|patch| !keeps(patch)).map(|patch| patch.name.clone()).collect();
-    patches.retain(keeps);
-    names
-}
-
-/// Returns the given names. If policies are compared and no names are given, returns the hardest mutants in the saved
-/// results that still exist.
-fn names_of(root: &Path, arguments: &Mutants) -> anyhow::Result<Vec<String>> {
-    if !arguments.compare || !arguments.names.is_empty() {
-        return Ok(arguments.names.clone());
-    }
-    let path = results_path(root, Variant::default());
-    let mut names = score::hardest(&path, HARDEST)
-        .context("no results to choose mutants from; name some, or first run: cargo trial mutants")?;
-    names.retain(|name| root.join(PATCH_DIRECTORY).join(format!("{name}.patch")).is_file());
-    if names.is_empty() {
-        bail!("none of the mutants in {} exists any more; name some", path.display());
-    }
-    Ok(names)
-}
-
-/// Returns the path of a variant's results.
-fn results_path(root: &Path, variant: Variant) -> PathBuf {
-    root.join("target/mutants").join(variant.named("board")).with_extension("json")
-}
-
-/// Returns the directory for the failing trials of mutants.
-fn trials_of(root: &Path, variant: Variant) -> PathBuf {
-    root.join("target/mutants").join(variant.named("trials"))
-}
-
-/// Returns the names of all mutants and controls, except those of rounds.
+/// Searches for this shard's mutants and controls, except those of rounds, for `search_s` CPU seconds.
 ///
 /// # Errors
-/// Fails outside of a checkout, or if a patch is invalid.
-pub fn names() -> anyhow::Result<Vec<String>> {
-    Ok(all(&cargo::root()?)?.into_iter().filter(|patch| patch.round.is_none()).map(|patch| patch.name).collect())
-}
-
-/// Tries one mutant.
-///
-/// # Errors
-/// Fails if there is no mutant of this name, or if the copy cannot be made or built.
-pub fn one(name: &str, effort: SearchLimits, jobs: Option<u16>) -> anyhow::Result<Row> {
+/// Fails outside of a checkout, if a patch is invalid, or if the copy cannot be made or built.
+pub fn search(shard: Shard, search_s: u64, jobs: Option<u16>) -> anyhow::Result<Vec<Row>> {
     let root = cargo::root()?;
     let all = all(&root)?;
-    let patch = all.iter().find(|patch| patch.name == name).with_context(|| format!("no mutant is named {name}"))?;
-    let search_s = cli::MUTANT_SEARCH_S.min(effort.budget_s / 2);
-    let effort = SearchLimits { budget_s: effort.budget_s - search_s, ..effort };
-    let setting = SearchSetting {
-        search_s,
-        methods: &Method::ALL,
-        round: None,
-        explain: true,
-        effort,
-        jobs,
-        shrink: false,
-        resume: false,
-    };
-    let rows = try_all(&root, &all, std::slice::from_ref(patch), &[Variant::default()], setting)?;
-    rows.into_values().flatten().next().with_context(|| format!("{name} has no result"))
+    let ours = (0..).zip(&all).filter(|(at, patch)| patch.round.is_none() && shard.has(*at));
+    let setting = SearchSetting { search_s, methods: &Method::ALL, round: None, jobs, shrink: false, resume: false };
+    try_all(&root, &all, &Vec::from_iter(ours.map(|(_, patch)| patch.clone())), setting)
 }
 
 /// Builds `seaworthy` from a copy of the sources with these mutants, which the variable [`BUG`] switches on.
@@ -357,7 +211,6 @@ fn problems(root: &Path, patches: &[Read]) -> anyhow::Result<Vec<String>> {
             Err(why) => wrong.push(format!("{name}: {why}")),
             Ok(patch) => {
                 wrong.extend(unknown_guarantees(patch));
-                wrong.extend(unknown_scenario(root, patch));
                 if !all_fit {
                     wrong.extend(planted(root, std::slice::from_ref(patch)).err());
                 }
@@ -377,12 +230,6 @@ fn unknown_guarantees(patch: &Patch) -> Option<String> {
     };
     let unknown = patch.guarantees.iter().find(|name| !known(name))?;
     Some(format!("{}: unknown guarantee {unknown}", patch.name))
-}
-
-fn unknown_scenario(root: &Path, patch: &Patch) -> Option<String> {
-    let built_in = || STORES.iter().chain(&CLUSTERS).any(|name| *name == patch.scenario);
-    let unknown = if patch.scenario.ends_with(".toml") { !root.join(&patch.scenario).is_file() } else { !built_in() };
-    unknown.then(|| format!("{}: unknown scenario {}", patch.name, patch.scenario))
 }
 
 /// Returns whether a text names a mutant, spelled with `-`, `_` or blanks.
@@ -491,22 +338,6 @@ fn planted(root: &Path, patches: &[Patch]) -> Result<(BTreeMap<String, String>, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use campaign::trial::STORE;
-
-    #[test]
-    fn an_unknown_scenario_is_reported() {
-        let root = cargo::root().expect("a checkout");
-        let path = "harness/mutants/patches/control-heartbeat-interval.patch";
-        let text = fs::read_to_string(root.join(path)).expect("a patch");
-        let of = |scenario: &str| {
-            let read = patch::parse("patch-under-test", &format!("Scenario: {scenario}\n{text}"));
-            problems(&root, &[("patch-under-test".to_owned(), read)]).expect("readable sources")
-        };
-        assert_eq!(of("storm"), ["patch-under-test: unknown scenario storm"]);
-        assert_eq!(of(STORE), Vec::<String>::new());
-        assert_eq!(of("storm.toml"), ["patch-under-test: unknown scenario storm.toml"]);
-        assert_eq!(of("workloads/scenarios/blackout.toml"), Vec::<String>::new());
-    }
 
     #[test]
     fn a_name_is_found_with_any_separator() {

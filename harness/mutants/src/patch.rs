@@ -4,7 +4,6 @@
 //! Guarantee: C1, C2          guarantees that should find it, or `any`; `none` for a change that must not be found
 //! Number: 5                  optional; shown in listings
 //! Source: etcd#7331          a real bug of this kind
-//! Scenario: cloud            optional; tried if the default search misses it
 //! Round: 7                   optional; the batch of newly written bugs that it belongs to
 //! Mechanism: a sentence about what the change does
 //!
@@ -16,7 +15,7 @@
 //! **Invariant:** a patch changes the lines that its author saw, or nothing: every line of context must be there, at
 //! the given place or at exactly one other (`a_hunk_that_fits_at_two_places_is_refused`).
 
-use campaign::trial::{STORE, STORE_FOLDERS};
+use campaign::trial::STORE_FOLDERS;
 use std::ops::Range;
 
 /// Stands for every guarantee in a header.
@@ -39,10 +38,6 @@ pub struct Patch {
     pub round: Option<u32>,
     /// A real bug of this kind.
     pub source: String,
-    /// Scenario in which it is tried alone if the default search misses it.
-    pub scenario: String,
-    /// First seed to try there, if not 1.
-    pub seed: Option<u32>,
     /// Description of the change.
     pub mechanism: String,
     pub files: Vec<FilePatch>,
@@ -136,20 +131,15 @@ pub fn parse(name: &str, text: &str) -> Result<Patch, String> {
             .map(|text| text.parse::<u32>().map_err(|_| format!("`{key}: {text}` is not a number")))
             .transpose()
     };
-    let mut patch = Patch {
+    let patch = Patch {
         name: name.to_owned(),
         guarantees,
         number: number("Number")?,
         round: number("Round")?,
         source: field("Source")?,
-        scenario: field("Scenario").unwrap_or_default(),
-        seed: number("Seed")?,
         mechanism: field("Mechanism")?,
         files: parse_files(body)?,
     };
-    if patch.scenario.is_empty() {
-        patch.scenario = if patch.store_files() == patch.files.len() { STORE } else { "squall" }.to_owned();
-    }
     let changed: usize = patch.files.iter().flat_map(|file| &file.hunks).map(Hunk::changed).sum();
     if changed == 0 {
         return Err("the patch changes nothing".into());
@@ -325,14 +315,6 @@ mod tests {
         assert_eq!((it.guarantees, it.source), (vec!["C1".to_owned(), "C2".to_owned()], "etcd#7331".to_owned()));
         let control = HEADER.replace("C1, C2", "none") + &on_file("@@ -1 +1 @@\n-a\n+b\n");
         assert!(parse("p", &control).expect("a good patch").is_control());
-    }
-
-    #[test]
-    fn header_may_name_the_scenario() {
-        let body = on_file("@@ -1 +1 @@\n-a\n+b\n");
-        assert_eq!(patch(&body).expect("a good patch").scenario, STORE);
-        let named = format!("Scenario: squall\n{HEADER}{body}");
-        assert_eq!(parse("p", &named).expect("a good patch").scenario, "squall");
     }
 
     #[test]

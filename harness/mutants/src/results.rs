@@ -10,7 +10,7 @@ use std::path::Path;
 /// The file, in the directory of the patches.
 pub const FILE: &str = "results.tsv";
 
-const HEADER: &str = "mutant\tresult\tsearch CPU s\talone CPU s\tsources\n";
+const HEADER: &str = "mutant\tresult\tsearch CPU s\tsources\n";
 
 /// Characters of the sources' hash that are enough to tell builds apart.
 const HASH_LENGTH: usize = 8;
@@ -33,8 +33,7 @@ fn updated(old: &str, rows: &[Row], names: &[&str], sources: &str) -> String {
     let kept = old.lines().filter_map(|line| line.split_once('\t')).filter(|(name, _)| names.contains(name));
     let mut lines: BTreeMap<&str, String> = kept.map(|(name, rest)| (name, rest.to_owned())).collect();
     for row in rows {
-        let (search_s, alone_s) = (row.missed_in_s, row.effort.budget_s);
-        lines.insert(&row.name, format!("{}\t{search_s}\t{alone_s}\t{sources:.HASH_LENGTH$}", row.result()));
+        lines.insert(&row.name, format!("{}\t{:.0}\t{sources:.HASH_LENGTH$}", row.result(), row.cpu_s));
     }
     lines.into_iter().fold(HEADER.to_owned(), |text, (name, rest)| text + name + "\t" + &rest + "\n")
 }
@@ -42,14 +41,14 @@ fn updated(old: &str, rows: &[Row], names: &[&str], sources: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{RunSummary, SearchLimits};
+    use crate::RunSummary;
 
     #[test]
     fn a_run_replaces_only_the_results_of_its_own_mutants() {
         let patch = crate::patch::parse("b", include_str!("../patches/wal-sync-skipped.patch")).unwrap();
-        let row = Row::tried(&patch, "", SearchLimits { seeds: 1, budget_s: 40 }, &RunSummary::default());
-        let old = format!("{HEADER}a\tfound\t0\t1\t00\r\nb\tfound\t0\t1\t00\ngone\tfound\t0\t1\t00\n");
-        let expected = format!("{HEADER}a\tfound\t0\t1\t00\nb\tNOT FOUND, never reached\t0\t40\t01234567\n");
+        let row = Row::tried(&patch, "", &RunSummary { cpu_s: 40.0, ..RunSummary::default() });
+        let old = format!("{HEADER}a\tfound\t1\t00\r\nb\tfound\t1\t00\ngone\tfound\t1\t00\n");
+        let expected = format!("{HEADER}a\tfound\t1\t00\nb\tNOT FOUND, never reached\t40\t01234567\n");
         assert_eq!(updated(&old, &[row], &["a", "b"], "0123456789"), expected);
     }
 }

@@ -1,78 +1,56 @@
-//! A mutation run: one build, the default search, and then each missed bug alone. Every result is saved at once.
+//! A mutation run: one build, and the default search. Every result is saved at once.
 
-use crate::alone::{Alone, Pending};
 use crate::case::Runner;
 use crate::mirror::Mirror;
 use crate::patch::Patch;
 use crate::score::{Row, SavedResults, SearchOutcome};
 use crate::search::{Event, Search};
-use crate::{Planted, Rows, RunSummary, SearchLimits, SearchSetting, Variant};
-use crate::{build, patch_hash, results_path, source_hash, trials_of};
+use crate::{Planted, RunSummary, SearchSetting, build, patch_hash, source_hash, switch};
 use anyhow::{Context, Result};
+use record::Case;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
+use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 
 /// The CPU time for the controls, as a share of that for the bugs. Controls get a separate search, because they change
 /// the timing of every run.
 const CONTROLS_SHARE: f64 = 0.08;
 
-/// The effort of a mutant that was not tried alone.
-const NO_EFFORT: SearchLimits = SearchLimits { seeds: 0, budget_s: 0 };
+/// Maximum number of attempts when a failing trial is shrunk. The largest reductions need only a few dozen.
+const SHRINK_TRIES: u32 = 120;
 
-/// Tries `patches` in each variant. When resuming, skips those that already have a saved result for the variant.
-pub(crate) fn try_all(
-    root: &Path,
-    all: &[Patch],
-    patches: &[Patch],
-    variants: &[Variant],
-    setting: SearchSetting<'_>,
-) -> Result<Rows> {
+/// Tries `patches`, and returns their rows in order of name. When resuming, skips those that have a saved result.
+pub(crate) fn try_all(root: &Path, all: &[Patch], patches: &[Patch], setting: SearchSetting<'_>) -> Result<Vec<Row>> {
     // The lock on the copy also protects the result files and the log.
     let mirror = Mirror::open(root, &root.join("target/mutants/copy"))?;
-    let mut results = Results::open(root, variants, setting.round)?;
-    let mut pending: Vec<Pending<'_>> = Vec::new();
+    let mut results = Results::open(root, setting.round)?;
+    let mut pending = Vec::new();
     for patch in patches {
-        let hash = patch_hash(root, patch)?;
-        for (variant, saved) in &results.saved {
-            if let Some(row) = saved.row(&patch.name, &hash).filter(|row| setting.resume && row.broken.is_none()) {
-                results.rows.insert((*variant, row.name.clone()), row.clone());
-            }
-            pending.push((patch, hash.clone(), *variant));
+        let saved = results.saved.row(&patch.name, &patch_hash(root, patch)?);
+        match saved.filter(|row| setting.resume && row.covers(setting.search_s)) {
+            Some(row) => _ = results.rows.insert(row.name.clone(), row.clone()),
+            None => pending.push(patch),
         }
     }
-    pending.retain(|it| results.needs_search(it, setting) || results.needs_scenario(it, setting));
     if !pending.is_empty() {
         results.log(&format!("building one program with {} mutants", all.len()));
         let program = build(root, &mirror, all)?;
-        for (patch, hash, variant) in &pending {
-            if let Some(why) = program.broken.get(&patch.name) {
-                results.add(*variant, Row::broken(patch, hash, setting.effort, why.clone()))?;
+        for (name, why) in &program.broken {
+            match pending.iter().find(|patch| patch.name == *name) {
+                Some(patch) => results.add(Row::broken(patch, &patch_hash(root, patch)?, why.clone()))?,
+                None => results.log(&format!("{name} does not compile, so every run builds twice; repair its patch")),
             }
         }
-        for name in program.broken.keys().filter(|name| patches.iter().all(|patch| patch.name != **name)) {
-            results.log(&format!("{name} does not compile, so every run builds twice; repair its patch"));
-        }
-        pending.retain(|(patch, ..)| !program.broken.contains_key(&patch.name));
-        let shared = pending.iter().filter(|it| results.needs_search(it, setting)).map(|(patch, ..)| *patch);
-        let (controls, bugs): (Vec<&Patch>, Vec<&Patch>) = shared.partition(|patch| patch.is_control());
+        pending.retain(|patch| !program.broken.contains_key(&patch.name));
+        let (controls, bugs): (Vec<&Patch>, Vec<&Patch>) = pending.into_iter().partition(|patch| patch.is_control());
         search(root, &program, &bugs, setting, 1.0, &mut results)?;
         let share = if patches.iter().all(Patch::is_control) { 1.0 } else { CONTROLS_SHARE };
         search(root, &program, &controls, setting, share, &mut results)?;
-        pending.retain(|it| results.needs_scenario(it, setting));
-        results.log(&format!("{} mutants are left to try alone", pending.len()));
-        Alone::new(root, &program.path, setting, pending.len()).run_all(&pending, |variant, mut row| {
-            if let Some(earlier) = results.rows.get(&(variant, row.name.clone())) {
-                (row.missed_in_s, row.reached) = (earlier.missed_in_s, row.reached || earlier.reached);
-            }
-            results.add(variant, row)
-        })?;
     }
-    let mut rows: Rows = variants.iter().map(|variant| (*variant, Vec::new())).collect();
-    results.rows.into_iter().for_each(|((variant, _), row)| rows.entry(variant).or_default().push(row));
-    Ok(rows)
+    Ok(results.rows.into_values().collect())
 }
 
 /// Runs the default search with a share of its CPU time, and adds a row for each of these mutants.
@@ -84,13 +62,11 @@ fn search(
     share: f64,
     results: &mut Results,
 ) -> Result<()> {
-    let (variant, results) = (Variant::default(), Mutex::new(results));
+    let results = Mutex::new(results);
     let results = || results.lock().unwrap_or_else(PoisonError::into_inner);
-    let directory = trials_of(root, variant);
+    let directory = root.join("target/mutants/trials");
     let runner = Runner::new(&program.path, &directory);
-    let row_of = |bug: &Patch, summary: &RunSummary| -> Result<Row> {
-        Ok(Row { reached: summary.trials > 0, ..Row::tried(bug, &patch_hash(root, bug)?, NO_EFFORT, summary) })
-    };
+    let row_of = |bug: &Patch, summary: &RunSummary| anyhow::Ok(Row::tried(bug, &patch_hash(root, bug)?, summary));
     let finds = Mutex::new(Vec::new());
     let report = |event: Event<'_>| match event {
         Event::Found(bug, case, summary) => {
@@ -100,7 +76,7 @@ fn search(
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .extend(summary.trial.clone().map(|it| (row.clone(), it)));
-            results().add(variant, row)
+            results().add(row)
         }
         Event::Note(text) => {
             results().log(&text);
@@ -118,61 +94,60 @@ fn search(
     for bug in bugs.iter().filter(|bug| !totals.found.contains_key(&bug.name)) {
         let trials = totals.runs.get(&bug.name).copied().unwrap_or(0);
         let row = row_of(bug, &RunSummary { trials, cpu_s: totals.cpu_s, ..RunSummary::default() })?;
-        results().save(variant, Row { missed_in_s: setting.search_s, ..row })?;
+        results().save(Row { missed_in_s: setting.search_s, ..row })?;
     }
     // Shrinking comes last, so that it takes nothing from the search's CPU time.
     for (row, trial) in finds.into_inner().unwrap_or_else(PoisonError::into_inner) {
-        if let Some(faults) =
-            Alone::new(root, &program.path, setting, 1).shrink(&row, &directory.join(&row.name), &trial)?
-        {
-            results().save(variant, Row { shrunk_to: Some(faults), ..row })?;
+        let record = directory.join(&row.name).join(format!("{trial}.json"));
+        if setting.shrink && row.found != SearchOutcome::No && record.is_file() {
+            results()
+                .save(Row { shrunk_to: shrink(&program.path, &row, &record, campaign::jobs(setting.jobs))?, ..row })?;
         }
     }
     Ok(())
 }
 
-/// The rows of this run, with the result files and the log that they are written to.
+/// Shrinks a failing trial, and returns the number of faults that are left. Returns `None` if it does not fail again.
+fn shrink(program: &Path, row: &Row, record: &Path, jobs: usize) -> Result<Option<usize>> {
+    let small = record.with_extension("toml");
+    let mut command = Command::new(program);
+    command.env(switch::BUG, &row.name).arg("shrink").arg(record).arg("--out").arg(&small);
+    command.args(row.failure_to_keep().iter().flat_map(|what| ["--guarantee", what]));
+    command.args(["--tries", &SHRINK_TRIES.to_string(), "--jobs", &jobs.to_string()]);
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    if !command.status().with_context(|| format!("cannot run {}", program.display()))?.success() {
+        return Ok(None);
+    }
+    let case = Case::read(&small).with_context(|| format!("{} did not write a trial", program.display()))?;
+    Ok(Some(case.faults.len()))
+}
+
+/// The rows of this run, with the result file and the log that they are written to.
 struct Results {
-    rows: BTreeMap<(Variant, String), Row>,
-    saved: BTreeMap<Variant, SavedResults>,
+    rows: BTreeMap<String, Row>,
+    saved: SavedResults,
     log: File,
 }
 
 impl Results {
-    fn open(root: &Path, variants: &[Variant], round: Option<u32>) -> Result<Self> {
-        let path = |variant| {
-            round.map_or_else(|| results_path(root, variant), |it| root.join(format!("target/mutants/round-{it}.json")))
-        };
-        let (sources, log) = (source_hash(root)?, path(Variant::default()).with_extension("log"));
-        let saved =
-            variants.iter().map(|it| Ok((*it, SavedResults::open(&path(*it), &sources)?))).collect::<Result<_>>()?;
+    fn open(root: &Path, round: Option<u32>) -> Result<Self> {
+        let path =
+            root.join("target/mutants").join(round.map_or_else(|| "board".to_owned(), |it| format!("round-{it}")));
+        let saved = SavedResults::open(&path.with_extension("json"), &source_hash(root)?)?;
+        let log = path.with_extension("log");
         let log = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
         Ok(Self { rows: BTreeMap::new(), saved, log })
     }
 
-    fn needs_search(&self, (patch, _, variant): &Pending<'_>, setting: SearchSetting<'_>) -> bool {
-        let row = self.rows.get(&(*variant, patch.name.clone()));
-        row.is_none_or(|row| row.found == SearchOutcome::No) && row.map_or(0, |row| row.missed_in_s) < setting.search_s
-    }
-
-    fn needs_scenario(&self, (patch, _, variant): &Pending<'_>, setting: SearchSetting<'_>) -> bool {
-        let row = self.rows.get(&(*variant, patch.name.clone()));
-        let is_only_searched = setting.round.is_some() || (patch.is_control() && setting.search_s > 0);
-        // A bug that the default search found is never rerun just to shrink it, because its own scenario might miss it.
-        !is_only_searched
-            && row.is_none_or(|row| !row.covers(setting.effort, setting.shrink && row.effort != NO_EFFORT))
-    }
-
-    fn add(&mut self, variant: Variant, row: Row) -> Result<()> {
-        let name = if self.saved.len() == 1 { row.name.clone() } else { format!("{}, {}", row.name, variant.name()) };
-        self.log(&format!("{name}: {} ({} trials, {:.1} CPU s)", row.result(), row.trials, row.cpu_s));
+    fn add(&mut self, row: Row) -> Result<()> {
+        self.log(&format!("{}: {} ({} trials, {:.1} CPU s)", row.name, row.result(), row.trials, row.cpu_s));
         row.broken.iter().for_each(|why| self.log(why));
-        self.save(variant, row)
+        self.save(row)
     }
 
-    fn save(&mut self, variant: Variant, row: Row) -> Result<()> {
-        self.rows.insert((variant, row.name.clone()), row.clone());
-        self.saved.get_mut(&variant).map_or(Ok(()), |saved| saved.add(row))
+    fn save(&mut self, row: Row) -> Result<()> {
+        self.rows.insert(row.name.clone(), row.clone());
+        self.saved.add(row)
     }
 
     fn log(&mut self, text: &str) {

@@ -1,16 +1,17 @@
 //! The default search, in which many bugs share each run.
 //!
 //! ```text
-//! for each method, cheapest first:   next case, with the bugs that are left ── holds ──▶ next case
-//!                                      │ fails, and holds without bugs
-//!                                    bisect the bugs that it reached ── one fails alone ──▶ found; repeat the case
-//!                                      │ none does
-//!                                    next case, with fewer bugs
+//! for each method, cheapest first:   next case, with some of the bugs that are left ── holds ──▶ a larger group
+//!                                      │ fails: a smaller group next time
+//!                                    the likelier half of the bugs that it reached ── holds ──▶ they are less likely
+//!                                      │ one fails alone, and the case holds without it
+//!                                    found
 //! ```
 //!
 //! **Invariant:** a bug is found only by a case that fails with it alone and holds without it
 //! (`only_a_bug_that_fails_alone_is_found`).
 
+use crate::bisection::Bisection;
 use crate::case::{Case, HANG, Run};
 use crate::cli::Method;
 use crate::patch::Patch;
@@ -20,7 +21,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Number of bugs in a method's first run. Hundreds at once would leave no working cluster.
-const FIRST_GROUP: usize = 48;
+const FIRST_GROUP: f64 = 48.0;
+
+/// The factors of the size of a group after a run that holds, and after one that fails. A third of the runs then fail.
+/// In larger groups, bugs shift each other's timing so much that few failures repeat with one of them alone.
+const GROWTH: f64 = 1.3;
+const DECAY: f64 = 0.6;
 
 /// A run with a single bug gets this multiple of the method's time limit, because a timeout then counts as finding the
 /// bug.
@@ -33,9 +39,8 @@ const OVERTIME_S: f64 = 20.0;
 /// the bisection.
 const NAMED_WEIGHT: f64 = 60.0;
 
-/// Number of suspects that are tried alone if the failure disappears during a bisection. That can happen because other
-/// bugs shift the timing of a race.
-const LAST_SUSPECTS: usize = 3;
+/// Most suspects of an abandoned bisection that no longer share runs, since they may fail only together.
+const MAX_RIVALS: usize = 5;
 
 /// Maximum number of consecutive cases that fail without bugs before a method is abandoned.
 const MAX_UNSOUND: u32 = 10;
@@ -68,12 +73,14 @@ pub struct Totals {
     pub found: BTreeMap<String, Vec<String>>,
     /// For each bug, the number of runs that had it and reached it.
     pub runs: BTreeMap<String, u64>,
+    /// For each bug, those with which it shares no run.
+    rivals: switch::Overlaps,
 }
 
 impl Search<'_> {
     /// Searches until all bugs are found or the CPU time is spent. Bisections count towards it.
     pub fn spend(&self, methods: &[Method], budget_s: f64) -> Result<Totals> {
-        let mut totals = Totals::default();
+        let mut totals = Totals { rivals: self.overlaps.clone(), ..Totals::default() };
         for (index, &method) in methods.iter().enumerate() {
             let share = method.share() / methods[index..].iter().map(|it| it.share()).sum::<f64>();
             let (begun_s, found) = (totals.cpu_s, totals.found.len());
@@ -106,7 +113,7 @@ struct State<'a> {
     totals: Totals,
     /// The bugs still to find. Those that have waited longest for a run come first.
     left: Vec<&'a Patch>,
-    group_size: usize,
+    group_size: f64,
     /// The last seed that was handed out.
     seed: u64,
     /// True once all recordings have run.
@@ -164,47 +171,36 @@ impl<'a> Stage<'a> {
         Some((state.seed, state.left.clone()))
     }
 
-    /// Repeats a case for as long as it finds some of these bugs.
+    /// Runs a case with some of these bugs, and looks for the causes of its failures.
     fn try_case(&self, case: &Case, mut bugs: Vec<&'a Patch>) -> Result<()> {
-        while !self.is_over() {
-            let group = self.group(&bugs);
-            if group.is_empty() {
-                break;
-            }
-            let run = self.run(case, &group)?;
-            if run.holds() {
-                let mut state = self.state();
-                state.group_size = (2 * state.group_size).min(self.search.bugs.len());
-                state.is_exhausted |= self.method == Method::Kubernetes && run.summary.trials == 0;
-            } else {
-                let part = run.summary.trial.clone().filter(|_| self.method == Method::Disturbance);
-                let failed = Case { part, ..case.clone() };
-                let Some(clean_s) = self.without_bugs(&failed)? else { break };
-                // The timeout proves nothing if the case is slow even without bugs.
-                if run.summary.failed == [HANG] && 2.0 * clean_s > self.method.limit_s() {
-                    break;
-                }
-                if self.attribute(&failed, &group, &run)? {
-                    continue;
-                }
-                self.state().group_size = group.len().div_ceil(2);
-            }
-            if self.method == Method::Kubernetes {
-                bugs.retain(|bug| run.reached.contains(&bug.name) && !has(&group, bug));
-                self.state().unfinished.push_back((case.seed, bugs));
-            }
-            break;
+        let group = self.group(&bugs);
+        if group.is_empty() {
+            return Ok(());
+        }
+        let run = self.run(case, &group)?;
+        let mut state = self.state();
+        state.group_size = match run.holds() {
+            true => (state.group_size * GROWTH).min(self.search.bugs.len() as f64),
+            false => (state.group_size.min(state.left.len() as f64) * DECAY).max(1.0),
+        };
+        state.is_exhausted |= self.method == Method::Kubernetes && run.summary.trials == 0;
+        drop(state);
+        let has_found = !run.holds() && self.attribute(case, &group, &run)?;
+        if self.method == Method::Kubernetes {
+            // A bug that was found may have hidden the others of its group.
+            bugs.retain(|bug| run.reached.contains(&bug.name) && (has_found || !has(&group, bug)));
+            self.state().unfinished.push_back((case.seed, bugs));
         }
         Ok(())
     }
 
-    /// Chooses the bugs of a run. Bugs whose blocks overlap would hide each other, so they take turns.
+    /// Chooses the bugs of a run. Rivals, such as bugs whose blocks overlap, take turns.
     fn group(&self, bugs: &[&'a Patch]) -> Vec<&'a Patch> {
         let mut state = self.state();
         let (mut group, mut hidden) = (Vec::new(), BTreeSet::<&String>::new());
         for &bug in &state.left {
-            if group.len() < state.group_size && has(bugs, bug) && !hidden.contains(&bug.name) {
-                hidden.extend(self.search.overlaps.get(&bug.name).into_iter().flatten());
+            if (group.len() as f64) < state.group_size && has(bugs, bug) && !hidden.contains(&bug.name) {
+                hidden.extend(state.totals.rivals.get(&bug.name).into_iter().flatten());
                 group.push(bug);
             }
         }
@@ -212,70 +208,75 @@ impl<'a> Stage<'a> {
         group
     }
 
-    /// Looks for the causes of a failure. Returns whether any bug of the group is no longer being searched for.
+    /// Looks for the causes of a failure. Returns whether it has found one.
     fn attribute(&self, case: &Case, group: &[&'a Patch], run: &Run) -> Result<bool> {
-        let mut failed = run.summary.failed.clone();
-        let mut suspects = reached(group, run);
-        while self.bisect(case, suspects.clone(), &failed)? && !self.is_over() {
+        let part = run.summary.trial.clone().filter(|_| self.method == Method::Disturbance);
+        let (case, mut failed) = (Case { part, ..case.clone() }, run.summary.failed.clone());
+        // The timeout proves nothing if the case is slow even without bugs.
+        if failed == [HANG] && self.without_bugs(&case)?.is_none_or(|clean_s| 2.0 * clean_s > self.method.limit_s()) {
+            return Ok(false);
+        }
+        let (mut suspects, mut has_found) = (reached(group, run), false);
+        if suspects.is_empty() {
+            return self.without_bugs(&case).map(|_| false);
+        }
+        while let Some(explained) = self.bisect(&case, run.summary.period, &suspects, &failed)? {
+            has_found = true;
             // Other guarantees that failed in the same run may point to further bugs.
+            failed.retain(|it| !explained.contains(it));
             let state = self.state();
-            let explained: Vec<_> =
-                group.iter().filter_map(|bug| state.totals.found.get(&bug.name)).flatten().collect();
-            failed.retain(|it| !explained.contains(&it));
             suspects
                 .retain(|bug| has(&state.left, bug) && bug.guarantees.first().is_some_and(|it| failed.contains(it)));
         }
-        let state = self.state();
-        Ok(group.iter().any(|bug| !has(&state.left, bug)))
+        Ok(has_found)
     }
 
-    /// Narrows a failure down to one bug. Returns whether one was found, here or by another thread.
-    fn bisect(&self, case: &Case, mut suspects: Vec<&'a Patch>, failed: &[String]) -> Result<bool> {
-        let (mut failed, mut untried) = (failed.to_vec(), suspects.clone());
-        let mut smallest = suspects.clone();
-        let mut last_tries = 0..LAST_SUSPECTS;
-        loop {
-            let state = self.state();
-            let mut known = smallest.iter().filter_map(|bug| state.totals.found.get(&bug.name)).flatten();
-            if known.any(|it| failed.contains(it)) {
-                return Ok(true);
-            }
-            suspects.retain(|bug| has(&state.left, bug));
-            untried.retain(|bug| has(&state.left, bug) && has(&smallest, bug));
-            let half: Vec<_> = if state.totals.cpu_s > self.until_s + OVERTIME_S {
-                break;
-            } else if !suspects.is_empty() {
-                let count = state.likelier_half(&mut suspects, &failed);
-                suspects.drain(..count).collect()
-            } else if !untried.is_empty() && last_tries.next().is_some() {
-                state.likelier_half(&mut untried, &failed);
-                vec![untried[0]]
-            } else {
-                break;
-            };
-            drop(state);
-            let run = self.run(case, &half)?;
+    /// Narrows a failure down to one bug, and returns the failures of that bug alone.
+    fn bisect(
+        &self,
+        case: &Case,
+        period: Option<u64>,
+        suspects: &[&'a Patch],
+        failed: &[String],
+    ) -> Result<Option<Vec<String>>> {
+        let mut bisection = Bisection::new(case, period, self.state().weighed(suspects, failed));
+        let mut failed = failed.to_vec();
+        while let Some((case, half)) = self.next_half(&mut bisection) {
+            let run = self.run(&case, &half)?;
             match half[..] {
-                [bug] if !run.holds() => return self.found(bug, case, run.summary).map(|()| true),
+                [bug] if !run.holds() => {
+                    let failed = run.summary.failed.clone();
+                    let is_sound = self.without_bugs(&case)?.is_some();
+                    return is_sound.then(|| self.found(bug, &case, run.summary).map(|()| failed)).transpose();
+                }
                 [bug] if failed == [HANG] && run.longest_s > self.method.limit_s() => {
                     self.state().left.retain(|it| it.name != bug.name);
-                    return self
-                        .note(case, &format!("is slow with {}, which this method now skips", bug.name))
-                        .map(|()| false);
+                    let text = format!("is slow with {}, which this method now skips", bug.name);
+                    return self.note(&case, &text).map(|()| None);
                 }
-                [bug] => untried.retain(|it| it.name != bug.name),
-                _ if run.holds() => {}
+                _ if run.holds() => bisection.held(&half),
                 _ => {
-                    suspects = reached(&half, &run);
-                    (smallest, failed) = (suspects.clone(), run.summary.failed);
+                    failed.clone_from(&run.summary.failed);
+                    bisection.failed(case, self.state().weighed(&reached(&half, &run), &failed));
                 }
             }
         }
-        if !smallest.is_empty() {
-            let (failed, names) = (failed.join(", "), names(&smallest).join(","));
+        let names = Vec::from_iter(bisection.suspects().map(|bug| bug.name.clone()));
+        if (2..=MAX_RIVALS).contains(&names.len()) {
+            let rivals = &mut self.state().totals.rivals;
+            names.iter().for_each(|name| rivals.entry(name.clone()).or_default().extend(names.iter().cloned()));
+        }
+        if !names.is_empty() {
+            let (failed, names) = (failed.join(", "), names.join(","));
             self.note(case, &format!("fails ({failed}), and no single bug was confirmed; suspects: {names}"))?;
         }
-        Ok(false)
+        Ok(None)
+    }
+
+    fn next_half(&self, bisection: &mut Bisection<'a>) -> Option<(Case, Vec<&'a Patch>)> {
+        let state = self.state();
+        bisection.retain(|bug| has(&state.left, bug));
+        bisection.next().filter(|_| state.totals.cpu_s <= self.until_s + OVERTIME_S)
     }
 
     fn found(&self, bug: &Patch, case: &Case, summary: RunSummary) -> Result<()> {
@@ -321,21 +322,14 @@ impl<'a> Stage<'a> {
 }
 
 impl State<'_> {
-    /// Sorts suspects, the likeliest first, and returns how many of the first ones make up about half of the total
-    /// likelihood.
-    fn likelier_half(&self, suspects: &mut [&Patch], failed: &[String]) -> usize {
+    /// Returns each suspect with its likelihood.
+    fn weighed<'a>(&self, suspects: &[&'a Patch], failed: &[String]) -> Vec<(&'a Patch, f64)> {
         let weight = |bug: &Patch| {
             let named = bug.guarantees.iter().filter(|it| failed.contains(it)).count() as f64;
             let passes = self.passes.get(bug.name.as_str()).copied().unwrap_or(0);
             (1.0 + NAMED_WEIGHT * named / bug.guarantees.len().max(1) as f64) / f64::from(1 + passes)
         };
-        suspects.sort_by(|a, b| weight(b).total_cmp(&weight(a)));
-        let mut room = suspects.iter().map(|bug| weight(bug)).sum::<f64>() / 2.0;
-        let fits = |bug: &&&Patch| {
-            room -= weight(bug);
-            room >= 0.0
-        };
-        suspects.iter().take_while(fits).count().max(1)
+        suspects.iter().map(|bug| (*bug, weight(bug))).collect()
     }
 }
 

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// Replacement for cargo: makes a script whose trials fail as its bug says. It writes each build to `builds`, and each
-/// run with its bug and budget to `runs`. Code that says "broken" does not compile.
+/// run with its bug to `runs`. Code that says "broken" does not compile.
 const CARGO: &str = r##"#!/bin/sh
 root=$(dirname "$0")
 file=cluster/x/src/lib.rs
@@ -34,19 +34,17 @@ word=$1
 while [ $# -gt 0 ]; do
     case $1 in
         --brief) brief=$2 ;;
-        --budget) budget=$2 ;;
         --out) out=$2 ;;
     esac
     shift
 done
 if [ "$word" = shrink ]; then cp "$root/small.toml" "$out"; exit; fi
-echo "${SEATRIAL_BUG:-original} $budget" >> "$root/runs"
-failed= trial=null trials=400 log=7
+echo "${SEATRIAL_BUG:-original}" >> "$root/runs"
+failed= trial=null
 [ -f "$root/unsound" ] && failed='"C1"'
 case $SEATRIAL_BUG in
-    says-early) failed='"C1"' trials=3 ;;
-    says-late) failed='"C7"' trials=30 ;;
-    says-other) log=8 ;;
+    says-early) failed='"C1"' ;;
+    says-late) failed='"C7"' ;;
 esac
 [ "$SEATRIAL_BUG" = says-nothing ] || [ -z "$SEATRIAL_BUG" ] || echo "$SEATRIAL_BUG" | tr , " " > "$SEATRIAL_BUG_REACHED"
 case $word,$SEATRIAL_BUG in
@@ -57,7 +55,7 @@ case $word,$SEATRIAL_BUG in
 esac
 mkdir -p "$out"
 [ -n "$failed" ] && trial='"3"' && echo '{}' > "$out/3.json"
-echo "{\"trials\": $trials, \"cpu_s\": 1.5, \"failed\": [$failed], \"trial\": $trial, \"situations\": 9, \"logs\": {\"1\": 5, \"2\": $log}}" > "$brief"
+echo "{\"trials\": 1, \"cpu_s\": 1.5, \"failed\": [$failed], \"trial\": $trial}" > "$brief"
 END
 chmod +x "$program"
 echo "{\"reason\": \"compiler-artifact\", \"target\": {\"name\": \"seatrial\"}, \"executable\": \"$program\"}"
@@ -137,12 +135,9 @@ impl Workspace {
     fn run_mutants(&self, words: &[&str]) -> (Option<i32>, String, Vec<String>) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mutants"));
         command.args(words).current_dir(&self.0).env("CARGO", self.0.path().join("cargo"));
-        // One search at a time gives the runs an order.
-        if !words.contains(&"--jobs") {
-            command.args(["--jobs", "1"]);
-        }
-        if !words.contains(&"--search") {
-            command.args(["--search", "0"]);
+        // One worker gives the runs an order.
+        for (flag, value) in [("--jobs", "1"), ("--search", "30"), ("--methods", "small")] {
+            command.args([flag, value].into_iter().filter(|_| !words.contains(&flag)));
         }
         let output = command.env("HELPER", std::env::current_exe().unwrap()).output().unwrap();
         let mut done = Vec::new();
@@ -156,39 +151,29 @@ impl Workspace {
     }
 }
 
+/// Returns how often each of these was built or run.
+fn counts<const N: usize>(done: &[String], names: [&str; N]) -> [usize; N] {
+    names.map(|name| done.iter().filter(|it| *it == name).count())
+}
+
 #[test]
-fn all_mutants_cost_one_build_and_are_run_within_their_budget_and_judged() {
+fn all_mutants_cost_one_build_and_are_searched_for_and_judged() {
     let workspace = Workspace::new();
     workspace.mutant("early", "C1, C2");
     workspace.mutant("late", "C1");
     workspace.mutant("nothing", "none");
-    let (code, printed, mut done) = workspace.run_mutants(&["--json", "--budget", "77", "--shrink", "--jobs", "2"]);
-    done.sort();
-    // Both searches may try the same seed without their bugs at once.
-    done.dedup();
-    assert_eq!(code, Some(0), "{printed}");
-    assert_eq!(done, ["build", "original ", "says-early 77", "says-late 77", "says-nothing 77"]);
+    let (code, printed, done) = workspace.run_mutants(&["--json", "--shrink"]);
+    assert_eq!((code, counts(&done, ["build", "says-nothing"])), (Some(0), [1, 2]), "{printed}");
     let all: serde_json::Value = serde_json::Deserializer::from_str(&printed).into_iter().next().unwrap().unwrap();
-    let facts: Vec<String> = ["found", "easy", "reached", "trials", "cpu_s", "shrunk_to"]
-        .iter()
-        .map(|key| {
-            all["rows"].as_array().unwrap().iter().map(|row| row[*key].to_string()).collect::<Vec<_>>().join(" ")
-        })
-        .collect();
-    let expected = [
-        "\"expected\" \"otherwise\" \"no\"",
-        "true false false",
-        "true true false",
-        "3 30 400",
-        "1.5 1.5 1.5",
-        "2 2 null",
-    ];
-    assert_eq!(facts, expected);
+    let facts = ["found", "method", "shrunk_to"].map(|key| {
+        all["rows"].as_array().unwrap().iter().map(|row| row[key].to_string()).collect::<Vec<_>>().join(" ")
+    });
+    assert_eq!(facts, ["\"expected\" \"otherwise\" \"no\"", "\"small\" \"small\" null", "2 2 null"]);
     assert_eq!((&all["good"], &all["score"]["found"], &all["score"]["flagged"]), (&true.into(), &2.into(), &0.into()));
     let source = fs::read_to_string(workspace.0.path().join("cluster/x/src/lib.rs")).unwrap();
     assert!(source.contains("sound") && !source.contains("early"), "the checkout has no bug: {source}");
     let log = fs::read_to_string(workspace.0.path().join("target/mutants/board.log")).unwrap();
-    assert!(log.contains("says-late: found by C7 in squall, not as expected (30 trials, 1.5 CPU s)\n"), "{log}");
+    assert!(log.contains("says-late: found by C7 in small, not as expected ("), "{log}");
 }
 
 #[test]
@@ -196,38 +181,28 @@ fn a_run_goes_on_where_it_was_as_long_as_nothing_has_changed() {
     let workspace = Workspace::new();
     workspace.mutant("early", "C1");
     workspace.mutant("late", "C1");
+    let tried = |words: &[&str]| counts(&workspace.run_mutants(words).2, ["says-early", "says-late"]).map(|it| it > 0);
     // The results look as if the run had been stopped after the first mutant.
-    assert_eq!(workspace.run_mutants(&["says-early"]).2, ["build", "says-early 1200", "original "]);
+    assert_eq!(tried(&["says-early"]), [true, false]);
+    assert_eq!(tried(&["--resume"]), [false, true]);
     let (code, printed, done) = workspace.run_mutants(&["--resume"]);
-    assert_eq!(
-        (code, done),
-        (Some(0), vec!["build".to_owned(), "says-late 40".to_owned(), "original ".to_owned()]),
-        "{printed}"
-    );
-    assert!(printed.contains("2 of 2 mutants found (1 only by an unexpected guarantee, 1 easily)"), "{printed}");
-    assert_eq!(workspace.run_mutants(&["--resume"]).2, Vec::<String>::new());
+    assert_eq!((code, done), (Some(0), vec![]), "{printed}");
+    assert!(printed.contains("2 of 2 mutants found (1 only by an unexpected guarantee)"), "{printed}");
     workspace.mutant("early", "C2");
-    assert_eq!(
-        workspace.run_mutants(&["--resume"]).2,
-        ["build", "says-early 40", "original "],
-        "the patch is another one"
-    );
+    assert_eq!(tried(&["--resume"]), [true, false], "the patch is another one");
     workspace.write("cluster/x/src/more.rs", "");
-    assert_eq!(workspace.run_mutants(&["--resume"]).2.len(), 4, "the sources are others");
-    assert_eq!(workspace.run_mutants(&["says-late"]).2.len(), 3, "without --resume everything is run again");
+    assert_eq!(tried(&["--resume"]), [true, true], "the sources are others");
+    assert_eq!(tried(&["says-late"]), [false, true], "without --resume everything is run again");
 }
 
 #[test]
-fn a_bug_that_no_trial_finds_says_whether_it_was_reached_and_what_it_changed() {
+fn a_bug_that_no_trial_finds_says_whether_it_was_reached() {
     let workspace = Workspace::new();
-    for said in ["idle", "nothing", "other"] {
-        workspace.mutant(said, "C1");
-    }
-    let (code, printed, done) = workspace.run_mutants(&["says-idle", "says-nothing", "says-other", "--budget", "40"]);
-    assert_eq!(code, Some(10), "{printed}");
-    // Both that were reached are compared with the same trials.
-    assert_eq!(done, ["build", "says-idle 40", "original ", "original ", "says-nothing 40", "says-other 40"]);
-    for expected in ["although reached", "never reached", "changed the trials of seeds [2]"] {
+    workspace.mutant("idle", "C1");
+    workspace.mutant("nothing", "C1");
+    let (code, printed, done) = workspace.run_mutants(&[]);
+    assert_eq!((code, counts(&done, ["says-idle", "says-nothing"])), (Some(10), [10, 10]), "{printed}");
+    for expected in ["although reached", "never reached"] {
         assert!(printed.contains(&format!("NOT FOUND, {expected}")), "{expected}: {printed}");
     }
 }
@@ -239,7 +214,7 @@ fn a_seed_that_also_fails_without_the_bug_finds_nothing() {
     workspace.write("unsound", "");
     let (code, printed, _) = workspace.run_mutants(&[]);
     assert_eq!(code, Some(10), "{printed}");
-    assert!(printed.contains("seed 3 of squall fails without any mutant (C1)"), "{printed}");
+    assert!(printed.contains("--seed 3 --seeds 1` FAILS WITHOUT ANY MUTANT (C1)"), "{printed}");
 }
 
 #[test]
@@ -250,7 +225,7 @@ fn what_does_not_compile_is_left_out_and_a_stale_program_is_not_run() {
     let (code, printed, done) = workspace.run_mutants(&[]);
     assert_eq!(code, Some(10), "{printed}");
     assert!(printed.contains("no such thing") && printed.contains("1 of 2 mutants found"), "{printed}");
-    assert_eq!(done, ["build", "build", "says-early 40", "original "]);
+    assert_eq!(counts(&done, ["build", "says-broken"]), [2, 0]);
     workspace.write("stale", "");
     let (code, printed, done) = workspace.run_mutants(&["says-early"]);
     assert_eq!((code, done.len()), (Some(1), 2), "{printed}");
@@ -260,9 +235,8 @@ fn what_does_not_compile_is_left_out_and_a_stale_program_is_not_run() {
 }
 
 #[test]
-fn the_default_search_survives_crashes_and_hangs_and_only_a_round_has_no_fallback() {
+fn the_search_survives_crashes_and_hangs_and_a_round_has_its_own_results() {
     let workspace = Workspace::new();
-    workspace.mutant("early", "C1\nScenario: cloud");
     workspace.mutant("fatal", "any");
     workspace.mutant("late", "any\nRound: 7");
     workspace.mutant("slow", "any\nRound: 7");
@@ -271,10 +245,10 @@ fn the_default_search_survives_crashes_and_hangs_and_only_a_round_has_no_fallbac
     workspace.write(patch, &fs::read_to_string(workspace.0.path().join(patch)).unwrap().replace("/x/", "/y/"));
     workspace
         .write("cluster/y/src/lib.rs", &fs::read_to_string(workspace.0.path().join("cluster/x/src/lib.rs")).unwrap());
-    let search = ["--search", "30", "--methods", "rest", "--resume"];
+    let search = ["--methods", "rest", "--resume"];
     let (code, printed, _) = workspace.run_mutants(&search);
     assert_eq!(code, Some(0), "{printed}");
-    for expected in ["by crash in rest", "by C1 in cloud", "1 of 2 mutants found without a named scenario: rest 1"] {
+    for expected in ["by crash in rest", "found first by rest 1\n1 of 1 mutants found"] {
         assert!(printed.contains(expected), "{expected}: {printed}");
     }
     let round = [&search[..], &["--round", "7"]].concat();

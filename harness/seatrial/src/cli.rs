@@ -1,7 +1,8 @@
 //! The command line.
 
 use crate::commands::{
-    bench, determinism, diff, drill, kinds, log, merge, nightly, operator, real, recovery, replay, scripts, shrink, why,
+    bench, determinism, diff, drill, kinds, log, merge, nightly, operator, real, recovery, replay, scripts, shrink,
+    survey, why,
 };
 use clap::{CommandFactory, Parser, Subcommand};
 use mutants::cli::Mutants;
@@ -23,7 +24,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
     ("Test Seaworthy", &["run", "faults", "scripts", "real", "recovery", "nightly", "merge"]),
     ("Test your application or operator", &["drill", "operator"]),
     ("Investigate a failure", &["replay", "shrink", "why", "diff"]),
-    ("Develop the testbed", &["mutants", "determinism", "bench", "marks", "build-hash"]),
+    ("Develop the testbed", &["mutants", "determinism", "bench", "marks", "survey", "build-hash"]),
 ];
 
 /// Returns the command-line parser.
@@ -140,6 +141,8 @@ pub enum Command {
     /// List the coverage marks: rare branches in the product's source that trials count
     #[command(after_help = "Examples:\n  cargo trial marks")]
     Marks,
+    /// Find out what each workload uses and where each mark occurs, for the scenario `small`
+    Survey(survey::Survey),
     /// Print the hash of the sources that this program was built from
     #[command(after_help = "Examples:\n  cargo trial build-hash")]
     BuildHash,
@@ -243,7 +246,7 @@ mod tests {
             &["fly"],
             &["run", "--policy", "lucky"],
             &["replay", "r.toml", "--policy", "guided"],
-            &["mutants", "--compare", "--policy", "guided"],
+            &["mutants", "--save", "--check"],
         ];
         for words in wrong {
             let error = Cli::try_parse_from([&["cargo trial"], words].concat()).expect_err("wrong");

@@ -65,6 +65,7 @@ fn serve_jobs() {
     campaign::serve::<commands::real::Job>();
     campaign::serve::<commands::recovery::Round>();
     campaign::serve::<commands::bench::Job>();
+    campaign::serve::<commands::survey::Job>();
     campaign::serve::<drill::suite::Job>();
     campaign::serve::<trial::Rerun>();
     campaign::serve::<commands::nightly::BaselineTrial>();
@@ -90,6 +91,7 @@ fn dispatch(command: Command) -> anyhow::Result<Exit> {
         Command::Recovery(options) => commands::recovery::compare(&options),
         Command::Faults(arguments) => Ok(commands::kinds::list(&arguments)),
         Command::Marks => Ok(commands::marks::marks()),
+        Command::Survey(arguments) => commands::survey::survey(&arguments),
         Command::BuildHash => Ok(commands::build_hash::build_hash()),
         Command::Log(arguments) => commands::log::log(&arguments),
         Command::Tether { command } => Err(real::tether(&command).into()),

@@ -17,6 +17,7 @@ pub const ALL: Linked = Linked {
     conformance: |suite| Box::pin(run_tests(suite)),
     read_application,
     test_scenario: || Some(system::current()?.scenario.clone()),
+    expect_only_recovery: drill::scenario::expect_only_recovery,
     application: system::prepare,
 };
 

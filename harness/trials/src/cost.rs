@@ -15,6 +15,9 @@ const ORCHESTRATOR_S: f64 = 0.012;
 const NODE_S: f64 = 0.0015;
 const POD_S: f64 = 0.0015;
 
+/// The same for the orchestrator of a small trial.
+const UNPROBED_ORCHESTRATOR_S: f64 = 0.002;
+
 /// CPU seconds of an administrator's trial, whose length is not known in advance.
 const ADMINISTRATION_S: f64 = 6.0;
 
@@ -25,8 +28,9 @@ const UNOPTIMISED: f64 = 3.5;
 pub fn expected_cpu(config: &Config) -> Duration {
     let store_s = MEMBER_S * f64::from(config.members) + OPERATION_S * f64::from(config.rate);
     let cluster = config.cluster.as_ref();
+    let orchestrator_s = if config.has_probes() { ORCHESTRATOR_S } else { UNPROBED_ORCHESTRATOR_S };
     let cluster_s =
-        cluster.map_or(0.0, |it| ORCHESTRATOR_S + NODE_S * f64::from(it.nodes) + POD_S * f64::from(it.pods));
+        cluster.map_or(0.0, |it| orchestrator_s + NODE_S * f64::from(it.nodes) + POD_S * f64::from(it.pods));
     let build = if machine::is_optimised() { 1.0 } else { UNOPTIMISED };
     let simulated_s = trial::seconds(config.faults_ns.saturating_add(config.calm_ns));
     let is_administered = config.kind() == TrialKind::Operations;

@@ -8,6 +8,7 @@ use faults::{Ns, Swarm};
 use record::{Backend, Base, Case, Config, FaultRules, ReadApplication, Record, ScenarioError, TrialKind};
 use reports::Failure;
 use serde::{Deserialize, Serialize};
+use simulated::small;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -17,6 +18,11 @@ pub const BUILD: &str = env!("SEATRIAL_BUILD_HASH");
 
 /// Every mark in the product's source with its location, as found by the build script.
 pub const MARKS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/marks.rs"));
+
+/// Returns the texts of the marks that servers and nodes emit.
+pub fn marks_of_product() -> BTreeSet<&'static str> {
+    MARKS.iter().filter(|(_, place)| place.starts_with("cluster/")).map(|(text, _)| *text).collect()
+}
 
 /// A trial that was run and checked.
 #[derive(Debug)]
@@ -41,6 +47,13 @@ pub fn config(setting: &Setting) -> Result<Config, String> {
         let refusal = "a shrunk trial has all of its settings; edit its file, and omit --rate, --nodes, --pods, \
                        --policy and --backend";
         return if is_plain { Ok(config) } else { Err(refusal.to_owned()) };
+    }
+    let has_size = setting.rate.or(setting.nodes).or(setting.pods).is_some();
+    if config.small.is_some() && (has_size || setting.policy != Policy::Swarm) {
+        return Err(format!(
+            "each seed of {:?} draws its own cluster and faults; omit --rate, --nodes, --pods and --policy",
+            config.scenario
+        ));
     }
     if config.kind() == TrialKind::Operations && (setting.rate.is_some() || setting.policy != Policy::Swarm) {
         return Err(format!(
@@ -132,6 +145,12 @@ fn scenario(name: &str) -> Result<Config, String> {
 
 /// Reads a scenario that is a user's file or a built-in one. Returns `None` for other names.
 fn of_file(name: &str) -> Option<Result<Config, ScenarioError>> {
+    if let Some(file) = name.strip_prefix(small::PREFIX) {
+        let why =
+            format!("{name} needs a scenario with `manifests`; to test Seaworthy itself, use {}", small::SCENARIO);
+        let config = of_file(file).transpose().map(|config| config.and_then(small::of_application));
+        return Some(config.and_then(|config| config.ok_or(ScenarioError::Application(why))));
+    }
     let of_test = setting::test_scenario();
     let read =
         simulated::linked().map(|it| ReadApplication { read: it.read_application, has_default: of_test.is_some() });
@@ -182,7 +201,7 @@ pub fn is_file(scenario: &str) -> bool {
 fn bases() -> Vec<Base> {
     let all = simulated::SCENARIOS.iter().filter_map(|(name, _)| simulated::scenario(name));
     all.filter(|config| {
-        config.rules.is_none() && config.kind() != TrialKind::Operations && !config.kind().has_fixed_faults()
+        config.rules.is_none() && config.kind() != TrialKind::Operations && simulated::period(config).is_none()
     })
     .map(|config| (config.clone(), simulated::swarm(&config)))
     .collect()
@@ -287,7 +306,7 @@ pub fn setting_arguments(config: &Config) -> String {
         command += &format!(" --backend {}", config.backend.name());
     }
     // If the scenario's file is gone, it is unknown which other settings were given.
-    let Ok(own) = scenario(&config.scenario) else { return command };
+    let Some(own) = scenario(&config.scenario).ok().filter(|it| it.small.is_none()) else { return command };
     if own.rate != config.rate {
         command += &format!(" --rate {}", config.rate);
     }
@@ -345,21 +364,10 @@ mod tests {
     use faults::Kind;
 
     #[test]
-    fn the_mutants_crate_knows_every_scenario() {
-        let (clusters, stores): (Vec<&str>, Vec<&str>) = simulated::SCENARIOS
-            .iter()
-            .map(|(name, _)| *name)
-            .partition(|name| simulated::scenario(name).is_some_and(|it| it.kind() != TrialKind::Store));
-        assert_eq!((stores, clusters), (mutants::STORES.to_vec(), mutants::CLUSTERS.to_vec()));
-    }
-
-    #[test]
     fn the_scenarios_that_are_shipped_can_be_tried_and_differ_from_their_base() {
         let root = cargo::root().expect("a checkout");
         let directory = root.join("workloads/scenarios");
-        let folders = [directory.clone(), root.join("harness/mutants/scenarios")];
-        let entries = folders.iter().flat_map(|it| std::fs::read_dir(it).expect("a folder"));
-        let files = entries.map(|entry| entry.expect("an entry").path());
+        let files = std::fs::read_dir(&directory).expect("a folder").map(|entry| entry.expect("an entry").path());
         let mut count = 0;
         let aliases = std::fs::read_to_string(directory.join("aliases.txt")).expect("the aliases");
         let aliases = aliases.lines().filter_map(|line| line.split_once(':')).flat_map(|it| it.1.split_whitespace());

@@ -20,6 +20,7 @@ use crate::gaps::Gaps;
 use crate::grid::Grid;
 use crate::healing::{self, Healing};
 use crate::probes::{self, ProbeTally};
+use crate::small::SmallCases;
 use faults::{Needs, Simulators};
 use operations::leader_changed;
 use record::{Guarantee, Kind, Ns, Probe, Record, Side, TrialKind};
@@ -95,6 +96,8 @@ pub struct Summary {
     /// The pairs of the sweep of calls.
     #[serde(default)]
     pub calls: SweptCalls,
+    #[serde(default)]
+    pub small: SmallCases,
     /// Faults that never fired, and outages that nothing judged.
     #[serde(default)]
     pub gaps: Gaps,
@@ -119,8 +122,8 @@ pub struct Summary {
     /// Sentences about the parts of an application that were assumed or left out.
     #[serde(default)]
     pub assumptions: BTreeSet<String>,
-    /// Trials of an orchestrator without simulated users or with an application, and shrunk trials. They cannot test
-    /// every guarantee.
+    /// Trials of an orchestrator without simulated users or with an application, and small and shrunk trials. They
+    /// cannot test every guarantee.
     #[serde(default)]
     pub narrow_trials: u64,
     /// True if the trials run a user's code. The cluster's own probes and guarantees then matter only if they fail.
@@ -216,13 +219,14 @@ impl Summary {
         probes::add(&mut self.probes, record);
         self.grid.add(record);
         self.calls.add(record);
+        self.small.add(record);
         self.gaps.add(record);
         distribution::add(&mut self.distributions, record);
         let config = &record.config;
         self.assumptions.extend(config.application.iter().flat_map(|it| it.assumptions.clone()));
         let is_idle = (config.kind() == TrialKind::Cluster || config.kind().has_fixed_faults()) && !config.has_users();
         let is_narrow = is_idle || config.kind() == TrialKind::Application || record.repetition.is_some();
-        self.narrow_trials += u64::from(is_narrow);
+        self.narrow_trials += u64::from(is_narrow || config.small.is_some());
         self.runs_code |= config.runs_code();
         coverage::add(&mut self.coverage, record);
         for injection in &record.injections {
@@ -279,6 +283,7 @@ impl Summary {
         }
         self.grid.merge(&other.grid);
         self.calls.merge(&other.calls);
+        self.small.merge(&other.small);
         self.gaps.merge(&other.gaps);
         for (name, more) in &other.distributions {
             self.distributions.entry(name.clone()).or_default().merge(more);
@@ -327,7 +332,7 @@ impl Summary {
     pub(crate) fn notes(&self) -> Vec<String> {
         let tolerated =
             self.tolerated.sentences().into_iter().filter(|_| self.differences.values().all(|it| !it.is_accepted));
-        self.calls.sentence().into_iter().chain(tolerated).collect()
+        self.calls.sentence().into_iter().chain(self.small.sentence()).chain(tolerated).collect()
     }
 
     /// Marks the trials as trials with real processes, which support only these kinds of faults.

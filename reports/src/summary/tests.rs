@@ -45,6 +45,7 @@ pub(crate) fn record(seed: u64) -> Record {
         application: None,
         accepted: Vec::new(),
         ends_at_rest: false,
+        small: None,
         shrunk: None,
     };
     Record {

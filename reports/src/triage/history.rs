@@ -19,13 +19,16 @@ const MISSING: char = '·';
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastNight {
     begun_unix_s: u64,
-    seed: u64,
+    pub seed: u64,
     commit: Option<String>,
     trials: u64,
     failed: u64,
     /// The median time to heal, by scenario and kind of recovery.
     #[serde(default)]
     medians_ns: BTreeMap<String, Ns>,
+    /// For each scenario with a list of cases, the seed after the last that ran.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub next_seeds: BTreeMap<String, u64>,
 }
 
 impl PastNight {
@@ -41,6 +44,7 @@ impl PastNight {
             trials: scenarios.iter().map(|(_, it)| it.trials).sum(),
             failed: scenarios.iter().map(|(_, it)| it.failed()).sum(),
             medians_ns: medians.collect(),
+            next_seeds: BTreeMap::new(),
         }
     }
 }
@@ -100,7 +104,7 @@ mod tests {
 
     fn night(day: u64, failed: u64, median_s: Option<u64>) -> PastNight {
         let medians_ns = median_s.map(|it| ("squall: pods ready".to_owned(), it * S)).into_iter().collect();
-        PastNight { begun_unix_s: day * 86_400, seed: day, commit: None, trials: 700, failed, medians_ns }
+        PastNight { trials: 700, failed, medians_ns, ..PastNight::of(day, day * 86_400, None, &[]) }
     }
 
     #[test]

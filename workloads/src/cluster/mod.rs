@@ -116,7 +116,7 @@ fn start_users(setting: &Setting, host: u32) -> Vec<JoinHandle<()>> {
     if !setting.has(UserWorkload::Cloud) && setting.config.has_users() {
         let here = (0..setting.users()).filter(|user| user % setting.config.client_hosts.max(1) == host);
         tasks.extend(here.map(|user| rt::task::spawn("user", user::user(setting.clone(), user, setting.client(host)))));
-        if host == 0 {
+        if host == 0 && (setting.config.small.is_none() || setting.cluster.calls_per_s > 0) {
             tasks.push(rt::task::spawn("operator", policies::operator(setting.clone(), setting.client(host))));
         }
     }

@@ -452,6 +452,7 @@ mod tests {
             application: None,
             accepted: Vec::new(),
             ends_at_rest: false,
+            small: None,
             shrunk: None,
             backend: <_>::default(),
         }

@@ -33,10 +33,11 @@ pub(super) enum HostClass {
 }
 
 impl HostClass {
-    pub(super) fn of(target: &Target, when: &Trigger) -> Self {
+    pub(super) fn of(kind: Kind, target: &Target, when: &Trigger) -> Self {
         use Target::*;
         match target {
             Marked if matches!(when, Trigger::Effect { of: Actor::Agent | Actor::Proxy, .. }) => Self::Node,
+            Marked if matches!(when, Trigger::Marked { .. }) && kind.is_of_nodes() => Self::Node,
             Member(_) | Members(_) | Leader | Leaders | Follower | Controllers | Scheduler | Marked => Self::Member,
             Client(_) => Self::Client,
             Node(_) | Nodes(_) | Hosts { .. } | Pods(_) => Self::Node,
@@ -48,7 +49,7 @@ impl HostClass {
 pub(super) fn check(kind: Kind, what: &FaultAction, when: &Trigger, config: &Config) -> Result<(), String> {
     if !matches!(what, Cloud(_) | Webhook { .. } | Neighbour(_)) {
         check_hosts_exist(what, config)?;
-        check_target(what, HostClass::of(what.target(), when), config)?;
+        check_target(what, HostClass::of(kind, what.target(), when), config)?;
         check_links(what, config)?;
     }
     if kind.outlasts() && !is_minority(what.target(), config) {
@@ -258,7 +259,7 @@ pub(super) fn acts_at_once(what: &FaultAction) -> bool {
 /// Returns the kind under which checkers look for this fault: `power-loss` on a node is `node-power-loss`.
 pub(super) fn kind_for_target(kind: Kind, when: &Trigger, what: &FaultAction) -> Kind {
     let fits = |other: &Kind| other.fits(what);
-    let other = match HostClass::of(what.target(), when) {
+    let other = match HostClass::of(kind, what.target(), when) {
         HostClass::Node if Kind::of_store().any(|it| it == kind) => NODE_KINDS.iter().copied().find(fits),
         HostClass::Member if NODE_KINDS.contains(&kind) => Kind::of_store().find(fits),
         HostClass::Node | HostClass::Member | HostClass::Client => None,
@@ -288,5 +289,5 @@ pub(super) fn is_minority(target: &Target, config: &Config) -> bool {
 
 /// Returns whether a fault stays on a node, so that its pods may have to move.
 pub(super) fn may_lose_nodes(fault: &Fault) -> bool {
-    fault.outlasts() && HostClass::of(fault.what.target(), &fault.when) == HostClass::Node
+    fault.outlasts() && HostClass::of(fault.kind, fault.what.target(), &fault.when) == HostClass::Node
 }

@@ -10,6 +10,7 @@ use faults::Trigger;
 pub fn check_marks(config: &Config, marks: &[&str]) -> Result<(), String> {
     for (number, fault) in (1..).zip(config.rules.iter().flat_map(|rules| &rules.injections)) {
         if let Trigger::Marked { mark, .. } = &fault.when
+            && mark != faults::injector::RARE_MARK
             && !marks.contains(&mark.as_str())
         {
             let nearest = crate::nearest(mark, marks).unwrap_or(&"");

@@ -97,15 +97,13 @@ pub(crate) fn read_text(path: &Path) -> io::Result<String> {
     Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
 }
 
-/// Looks up the replacement of a missing file in `aliases.txt` in the same directory. A row that begins with a
-/// directory lists the files that have moved there.
+/// Looks up the replacement of a missing file in `aliases.txt` in the same directory.
 fn successor(path: &Path) -> Option<PathBuf> {
     let name = path.file_stem().filter(|_| !path.exists())?;
     let aliases = fs::read_to_string(path.with_file_name("aliases.txt")).ok()?;
     let mut rows = aliases.lines().filter_map(|line| line.split_once(':'));
     let (successor, _) = rows.find(|(_, names)| names.split_whitespace().any(|it| it == name))?;
-    let moved = if successor.ends_with('/') { name.to_str()? } else { "" };
-    Some(path.with_file_name(format!("{successor}{moved}.toml")))
+    Some(path.with_file_name(format!("{successor}.toml")))
 }
 
 /// Parses the text of a scenario. `path` is its name in records and errors.
@@ -352,6 +350,7 @@ fn blank() -> Config {
         application: None,
         accepted: Vec::new(),
         ends_at_rest: true,
+        small: None,
         shrunk: None,
     }
 }

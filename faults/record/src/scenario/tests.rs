@@ -25,6 +25,7 @@ fn bases() -> Vec<Base> {
         application: None,
         accepted: Vec::new(),
         ends_at_rest: false,
+        small: None,
         shrunk: None,
     };
     let cluster = Cluster {

@@ -16,4 +16,5 @@ pub mod recovery;
 pub mod replay;
 pub mod scripts;
 pub mod shrink;
+pub mod survey;
 pub mod why;

@@ -2,14 +2,14 @@
 
 use crate::calm::Calm;
 use crate::run::{Job, Outcome};
-use campaign::{Limit, Runner, Suite};
+use campaign::{Runner, Suite};
 use operator_checks::fault::{self, Fault};
 use operator_checks::{Results, Trial, Verdict};
 use reports::counted;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 impl Calm {
     /// Runs a trial for each of [`Calm::faults`], the most different first, and returns the results. After `deadline`,
@@ -173,8 +173,8 @@ impl Suite for Trials<'_> {
         Ok(progress)
     }
 
-    fn limit(&self) -> Option<Limit> {
-        self.deadline.map(|deadline| Limit::Wall(deadline.saturating_duration_since(Instant::now())))
+    fn limit(&self) -> Option<Duration> {
+        self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
     fn max_jobs(&self) -> usize {

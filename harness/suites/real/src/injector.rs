@@ -54,8 +54,8 @@ impl Injector {
 
     /// Schedules the faults that waited for this event.
     pub(crate) fn observe(&mut self, event: &ProcessEvent) {
-        if let (Host::Member(member), EventKind::Logged(LogEvent::Mark(mark))) = (event.host, &event.what) {
-            self.faults.marked(event.at_ns, member, mark);
+        if let EventKind::Logged(LogEvent::Mark(mark)) = &event.what {
+            self.faults.marked(event.at_ns, event.host, mark);
         }
     }
 

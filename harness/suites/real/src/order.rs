@@ -77,6 +77,7 @@ impl Order {
             application: None,
             accepted: Vec::new(),
             ends_at_rest: false,
+            small: None,
             shrunk: None,
         };
         config.workloads = Some(workloads(&config, seed));

@@ -199,8 +199,8 @@ mod tests {
         let schedule = Schedule { faults: vec![kill(7, marked(), Target::Marked)] };
         let mut injector = Injector::new(&schedule, TOPOLOGY, 10 * SECOND);
         assert_eq!(injector.next_ns(0), None);
-        assert!(injector.faults.marked(3 * SECOND, 1, "vote granted"));
-        assert!(!injector.faults.marked(3 * SECOND, 2, "vote granted"), "only once");
+        assert!(injector.faults.marked(3 * SECOND, Host::Member(1), "vote granted"));
+        assert!(!injector.faults.marked(3 * SECOND, Host::Member(2), "vote granted"), "only once");
         assert_eq!(injector.next_ns(0), Some(3 * SECOND + 5));
         let (actions, _) = injector.advance(3 * SECOND + 5, &states(None, &|_| true));
         assert_eq!(actions, [Action::Kill(Host::Member(1))]);
@@ -211,7 +211,7 @@ mod tests {
     fn a_mark_that_comes_too_late_does_nothing() {
         let schedule = Schedule { faults: vec![kill(7, marked(), Target::Marked)] };
         let mut injector = Injector::new(&schedule, TOPOLOGY, 10 * SECOND);
-        assert!(injector.faults.marked(9 * SECOND, 1, "vote granted"));
+        assert!(injector.faults.marked(9 * SECOND, Host::Member(1), "vote granted"));
         let (actions, turns) = injector.advance(9 * SECOND + 5, &states(None, &|_| true));
         assert_eq!((actions, turns), (vec![], vec![]));
     }
@@ -272,7 +272,7 @@ mod tests {
         for fault in &schedule.faults {
             match &fault.when {
                 Trigger::At(_) => {}
-                Trigger::Marked { mark, .. } => drop(injector.faults.marked(at_ns, member, mark)),
+                Trigger::Marked { mark, .. } => drop(injector.faults.marked(at_ns, Host::Member(member), mark)),
                 Trigger::Effect { nth, index, before, of, .. } => {
                     for _ in 0..*nth {
                         let effect = Effect { of: *of, index: *index, before: *before };

@@ -19,6 +19,7 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | `small` | the generator of small trials |
 //! | `operations`, `stage` | the simulations: of the whole program, and of all other scenarios |
 //! | `settings`, `external`, `linked`, `suite` | the configuration of servers, and the parts that few scenarios run |
 //! | `listener`, `observer`, `sampler`, `archive`, `log`, `rest`, `routes`, `encryption` | observations |
@@ -54,6 +55,7 @@ mod rest;
 mod routes;
 mod sampler;
 mod settings;
+pub mod small;
 mod stage;
 mod suite;
 mod trial;
@@ -155,7 +157,12 @@ pub fn trial(config: Config, seed: u64) -> Trial {
     for change in config.application.iter_mut().flat_map(|it| &mut it.changes) {
         change.at_ns += delay_ns(seed, change.step, std::mem::take(&mut change.range_ns));
     }
-    let schedule = schedule(&config, seed);
+    let (config, schedule) = match &config.small {
+        Some(small) if small.case.is_empty() => small::draw(config, seed),
+        // The caller has the faults of a trial that was drawn before.
+        Some(_) => (config, Schedule::default()),
+        None => (config.clone(), schedule(&config, seed)),
+    };
     Trial {
         config,
         seed,
@@ -168,6 +175,18 @@ pub fn trial(config: Config, seed: u64) -> Trial {
         lists_calls: false,
         disk_lies: DiskLies::NONE,
         reordering: None,
+    }
+}
+
+/// Returns the number of cases, if the seeds of a scenario go through a list of them.
+pub fn period(config: &Config) -> Option<u64> {
+    match config.kind() {
+        _ if config.shrunk.is_some() => None,
+        _ if config.small.is_some() => Some(small::period(config)),
+        // Every second pass has a second fault.
+        TrialKind::Matrix => Some(2 * matrix::cases().count() as u64),
+        TrialKind::Sweep => Some(calls::trials()),
+        _ => None,
     }
 }
 
@@ -229,10 +248,8 @@ fn delay_ns(seed: u64, step: u32, range_ns: Ns) -> Ns {
 fn usual_faults(config: &Config, seed: u64) -> Schedule {
     let (hosts, faults_ns) = (hosts(config), config.faults_ns);
     let usual = if is_short(config) { swarm(config).narrowed(seed) } else { swarm(config) };
-    let Some(focus_area) = FocusArea::of(config, seed) else { return faults::draw(&usual, seed, hosts, faults_ns) };
-    let kinds: Vec<Kind> = focus_area.faults().collect();
-    faults::lasting(&kinds, seed, hosts, faults_ns)
-        .unwrap_or_else(|| faults::draw(&usual.favouring(kinds), seed, hosts, faults_ns))
+    let swarm = FocusArea::of(config, seed).map_or(usual.clone(), |it| usual.favouring(it.faults()));
+    faults::draw(&swarm, seed, hosts, faults_ns)
 }
 
 /// Adds the seed's failover, or else sometimes makes a fault last minutes. Conformance tests would time out.
@@ -285,7 +302,7 @@ const CLUSTER_ON_PERMILLE: u32 = 300;
 const CLUSTER_QUIET_ON_PERMILLE: u32 = 50;
 
 /// Names and descriptions of all scenarios.
-pub const SCENARIOS: [(&str, &str); 15] = [
+pub const SCENARIOS: [(&str, &str); 16] = [
     ("store", "a store of 3 (now and then 4) members under all kinds of faults, 30 operations per second"),
     ("store-5", "the same with 5 members, so that two may be lost"),
     ("busy", "a store of 3 members under all kinds of faults, 300 operations per second"),
@@ -296,6 +313,7 @@ pub const SCENARIOS: [(&str, &str); 15] = [
     ),
     ("harbour", "the same, to which nothing happens"),
     ("squall", "a small one of 3 + 4 hosts, in a few minutes; each seed concentrates on one part of the product"),
+    (small::SCENARIO, "the least cluster for a few workloads; each seed aims one or two faults at what they use"),
     ("self-healing", "a small one that suffers one fault of each family, and then loses a node"),
     ("bad-week", "a small one whose nodes serve a web site without servers, fill a disk and shut down"),
     (matrix::SCENARIO, "a small one with a fault that never ends; each seed is one kind of fault on one role"),
@@ -329,6 +347,7 @@ pub fn scenario(name: &str) -> Option<Config> {
         application: None,
         accepted: Vec::new(),
         ends_at_rest: false,
+        small: None,
         shrunk: None,
     };
     match name {
@@ -338,6 +357,7 @@ pub fn scenario(name: &str) -> Option<Config> {
         "calm" => Some(Config { faults: false, ..store }),
         "deployments" => Some(deployments(store)),
         "squall" => Some(squall(store)),
+        small::SCENARIO => Some(small::scenario(store)),
         "self-healing" => Some(of_file(name, include_str!("self-healing.toml"), store)),
         "bad-week" => Some(of_file(name, include_str!("bad-week.toml"), store)),
         matrix::SCENARIO | calls::SCENARIO => Some(lasting_faults(store)),

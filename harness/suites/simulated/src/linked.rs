@@ -19,6 +19,8 @@ pub struct Linked {
     pub read_application: fn(&ApplicationFile<'_>) -> Result<LoadedApplication, String>,
     /// Returns the text of the default scenario, if this program is a user's test.
     pub test_scenario: fn() -> Option<String>,
+    /// Removes all expectations of an application but that it recovers, and returns what it uses.
+    pub expect_only_recovery: fn(&mut record::Application) -> faults::aimed::Uses,
     /// Prepares an application, which an administrator with this access installs.
     pub application: fn(World, &record::Application, ClientConfig) -> Arc<dyn Application>,
 }

@@ -61,6 +61,7 @@ impl Listener {
             u32::try_from(at).ok()
         };
         let member = number(&self.members);
+        let from = || member.map(Host::Member).or_else(|| number(&self.nodes).map(Host::Node));
         let mut observer = rt::lock(&self.observer);
         match event.metadata().target() {
             _ if observer.auditing => {}
@@ -68,8 +69,8 @@ impl Listener {
                 let text = Text::of(event);
                 observer.mark(at_ns, member, &text);
                 drop(observer);
-                if let Some(member) = member {
-                    (self.notify_storm)(at_ns, Host::Member(member), Sign::Mark(&text));
+                if let Some(from) = from() {
+                    (self.notify_storm)(at_ns, from, Sign::Mark(&text));
                 }
             }
             mark::LEAD => {
@@ -96,10 +97,9 @@ impl Listener {
                 }
             }
             mark::EFFECT => {
-                let from = member.map(Host::Member).or_else(|| number(&self.nodes).map(Host::Node));
                 // Events of a process that a fault ended in the middle of a step do not count.
                 let runs = host.is_some_and(|host| self.world.is_running(host));
-                let Some(from) = from.filter(|_| runs) else { return };
+                let Some(from) = from().filter(|_| runs) else { return };
                 let mut fields = ComponentEvent::default();
                 event.record(&mut fields);
                 let effect = fields.effect();

@@ -47,6 +47,7 @@ pub(crate) fn draws_knobs(trial: &crate::trial::Trial) -> bool {
     let config = &trial.config;
     let has_faults = config.faults
         && !config.kind().has_fixed_faults()
+        && !config.is_timed()
         && config.rules.as_ref().is_none_or(|rules| rules.injections.is_empty());
     let is_small = config
         .cluster

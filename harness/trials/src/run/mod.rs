@@ -10,7 +10,7 @@ use crate::trial::{self, BUILD, CRASH, JudgedTrial};
 use crate::{cost, machine};
 use anyhow::Context;
 use campaign::trial::RunSummary;
-use campaign::{Campaign, Exit, Flags, Limit, Outcome, Results, Runner, Settings, Suite, Verdict, usage};
+use campaign::{Campaign, Exit, Flags, Outcome, Results, Runner, Settings, Suite, Verdict, usage};
 use clap::Args;
 use clap::builder::ArgPredicate;
 use faults::matrix;
@@ -90,9 +90,6 @@ pub struct Run {
     /// File for a short result, for `mutants`
     #[arg(long, hide = true)]
     pub brief: Option<PathBuf>,
-    /// CPU seconds of the workers after which no further trial is started, for `mutants`
-    #[arg(long, hide = true)]
-    pub budget: Option<u64>,
 }
 
 impl Run {
@@ -116,8 +113,7 @@ pub struct Job {
     pub config: Config,
     /// Directory for the record and the log, if the trial fails.
     pub out: PathBuf,
-    /// True in a mutation run, which counts situations and expects failures. The log is then kept from the start, so
-    /// that a failed trial need not run again.
+    /// True in a mutation run, which expects failures. A failed trial then leaves its record, and does not run again.
     pub for_mutants: bool,
     /// True for a trial that has failed and is run again, for its record and log.
     pub again: bool,
@@ -155,8 +151,6 @@ pub struct TrialResult {
     pub headline: Option<String>,
     /// Hash of the log.
     pub log_hash: u64,
-    /// The situations that the trial reached, if the job is part of a mutation run.
-    pub situations: BTreeSet<String>,
     /// The timeline, if the job asked for it and the trial held.
     pub sample: Option<Timeline>,
     /// Problems with saving the record and the log. They do not change the verdict.
@@ -197,7 +191,6 @@ fn run_config(arguments: &Run, config: Config, flags: &Flags) -> anyhow::Result<
     let mut runner = start(flags, BUILD, Trials::SUITE)?;
     let mut suite = ScenarioTrials {
         for_mutants: arguments.brief.is_some(),
-        limit: arguments.budget.map(|seconds| Limit::Cpu(Duration::from_secs(seconds))),
         ..ScenarioTrials::new(config, arguments.seeds(), &flags.out)
     };
     if !suite.for_mutants {
@@ -243,7 +236,6 @@ pub struct ScenarioTrials {
     /// The directory for the records and logs of failures.
     out: PathBuf,
     for_mutants: bool,
-    limit: Option<Limit>,
     /// True once a trial has been asked for its timeline.
     has_sample: bool,
     pub results: BTreeMap<u64, TrialResult>,
@@ -253,7 +245,7 @@ impl ScenarioTrials {
     /// Returns the suite of these seeds.
     pub fn new(config: Config, seeds: Range<u64>, out: &Path) -> Self {
         let out = out.to_owned();
-        Self { config, seeds, out, for_mutants: false, limit: None, has_sample: false, results: BTreeMap::new() }
+        Self { config, seeds, out, for_mutants: false, has_sample: false, results: BTreeMap::new() }
     }
 
     /// Adds up the results, assuming that no other trials were requested.
@@ -278,14 +270,12 @@ impl ScenarioTrials {
     /// Returns the short result that the `mutants` command reads.
     fn brief(&self, cpu: Duration) -> RunSummary {
         let first = self.results.iter().find(|(_, result)| !result.failed.is_empty());
-        let situations: BTreeSet<&String> = self.results.values().flat_map(|result| &result.situations).collect();
         RunSummary {
             trials: self.results.len() as u64,
             cpu_s: cpu.as_secs_f64(),
             failed: first.map(|(_, result)| result.failed.iter().cloned().collect()).unwrap_or_default(),
             trial: first.map(|(seed, _)| seed.to_string()),
-            situations: situations.len() as u64,
-            logs: self.results.iter().map(|(seed, result)| (*seed, result.log_hash)).collect(),
+            period: simulated::period(&self.config),
         }
     }
 }
@@ -315,20 +305,14 @@ impl Suite for ScenarioTrials {
     fn shard_key(seed: &u64) -> u64 {
         *seed
     }
-
-    fn limit(&self) -> Option<Limit> {
-        self.limit
-    }
 }
 
 /// Runs a trial, and writes its record and log if it fails. If the log was not kept, `repeat` reruns it to get one.
 fn attempt(job: &Job, repeat: fn(&Job) -> anyhow::Result<TrialResult>) -> anyhow::Result<TrialResult> {
     let begun_ns = machine::cpu_ns();
-    let trial =
-        simulated::Trial { keep_log: job.for_mutants || job.again, ..simulated::trial(job.config.clone(), job.seed) };
+    let trial = simulated::Trial { keep_log: job.again, ..simulated::trial(job.config.clone(), job.seed) };
     let JudgedTrial { record, log, .. } = trial::judged(trial);
     let mut summary = Summary::of(&record, machine::cpu_ns() - begun_ns);
-    let situations = if job.for_mutants { reports::situations(&record) } else { BTreeSet::new() };
     let mut headline = reports::failure_line(&record, &trial::repeat(&job.config, job.seed));
     let mut warnings = Vec::new();
     if job.again || (job.for_mutants && headline.is_some()) {
@@ -346,7 +330,7 @@ fn attempt(job: &Job, repeat: fn(&Job) -> anyhow::Result<TrialResult>) -> anyhow
     }
     let sample = (job.sample && headline.is_none()).then(|| Timeline::of(&record));
     let failed = trial::failed(&record);
-    Ok(TrialResult { summary, failed, headline, log_hash: record.log_hash, situations, sample, warnings })
+    Ok(TrialResult { summary, failed, headline, log_hash: record.log_hash, sample, warnings })
 }
 
 /// Writes the record and the log of a failed trial. Other files with their names are moved aside.
@@ -409,10 +393,8 @@ mod tests {
         let result = attempt(job, repeat).expect("a folder");
         let file = |extension: &str| job.out.join(format!("{}.{extension}", job.seed));
         let record = record::read(&file("json"), BUILD).expect("a record");
-        let log = fs::read_to_string(file("log")).expect("a log");
         assert_eq!((record.seed, record.log_hash), (job.seed, result.log_hash));
-        assert!(!log.is_empty());
-        assert_eq!(result.situations.is_empty(), !job.for_mutants);
+        assert_eq!(fs::read(file("log")).is_ok_and(|log| !log.is_empty()), !job.for_mutants);
         let (line, end) =
             (result.headline.expect("it failed"), format!("replay --seed {} --scenario canary", job.seed));
         assert!(line.contains(&format!(" of seed {}: ", job.seed)) && line.ends_with(&end), "{line}");

@@ -62,7 +62,7 @@ pub const JOBS: &[Job] = &[
             r#"baseline=$(find "$JOBS/build" -name baseline)
     "$JOBS/build/seatrial" nightly --minutes "${MINUTES:-{{120|1}}}" --seed "$SEED" --shard "$SHARD" --out "$OUT" \
       --retry "$JOBS/build/failing.toml" ${baseline:+--baseline "$baseline"}"#,
-            r#"parts=$(find workloads/scenarios harness/mutants/scenarios -name '*.toml' ! -name thousand-nodes.toml |
+            r#"parts=$(find workloads/scenarios -name '*.toml' ! -name thousand-nodes.toml |
       grep -v /regressions/ | sort | paste -sd,)
     "$JOBS/build/seatrial" nightly --minutes {{20|1}} --seed "$SEED" --shard "$SHARD" --out "$OUT/parts" --scenario "$parts""#,
         ],

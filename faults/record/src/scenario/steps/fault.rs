@@ -138,7 +138,7 @@ fn parts(fault: &Fault, names_zone: bool, config: &Config) -> Vec<Target> {
     let members = if let [member] = members[..] { Target::Member(member) } else { Target::Members(members.clone()) };
     let nodes = Target::Nodes(nodes.clone());
     let is_of_links = matches!(fault.what, Partition { .. } | Loss { .. } | Delay { .. } | Rate { .. } | Hold { .. });
-    if names_zone && fault.kind.name().starts_with("node-") {
+    if names_zone && fault.kind.is_of_nodes() {
         vec![nodes]
     } else if !hits(HostClass::Node) {
         vec![members]

@@ -179,8 +179,7 @@ pub(super) fn component(action: &FaultAction) -> Option<String> {
         Component::ApiNews => "ApiWatches".to_owned(),
         other => format!("{other:?}"),
     };
-    let dashed: String = name.chars().flat_map(|it| it.is_uppercase().then_some('-').into_iter().chain([it])).collect();
-    Some(dashed.trim_start_matches('-').to_lowercase())
+    Some(heck::AsKebabCase(name).to_string())
 }
 
 /// A field of an action, by its unit.

@@ -5,7 +5,7 @@
 //! recorded and generated scripts ─▶ failures, unconfirmed differences   in DIR/scripts
 //! earlier failures, then fresh seeds of each scenario ─▶ failures       in DIR/SCENARIO
 //! some of those seeds in the baseline ─▶ slower healing
-//! shrinking, and a sample of the mutants ─▶ the nightly report          in DIR
+//! shrinking, and a search for the mutants ─▶ the nightly report         in DIR
 //! ```
 
 mod alarms;
@@ -15,6 +15,7 @@ mod known;
 mod repeats;
 mod report;
 mod results;
+mod shares;
 mod suite;
 
 pub use baseline::BaselineTrial;
@@ -25,11 +26,10 @@ use crate::commands::scripts::{self, Baseline, NightScripts};
 use crate::commands::shrink::Deadline;
 use anyhow::Context;
 use baseline::Comparison;
-use campaign::{Exit, Flags, Interrupted, Output, Runner, Settings, Shard, is_interrupted, usage};
+use campaign::{Exit, Flags, Interrupted, Output, Runner, Settings, is_interrupted, usage};
 use clap::Args;
-use mutants::SearchLimits;
-use mutants::cli::MUTANT_BUDGET_S;
 use report::Report;
+use simulated::small;
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -41,7 +41,8 @@ use trials::trial::BUILD;
 const NAME: &str = "nightly";
 
 /// The scenarios without `--scenario`.
-const DEFAULT_SCENARIOS: [&str; 8] = [
+const DEFAULT_SCENARIOS: [&str; 9] = [
+    small::SCENARIO,
     "store",
     "squall",
     faults::matrix::SCENARIO,
@@ -55,8 +56,8 @@ const DEFAULT_SCENARIOS: [&str; 8] = [
 /// Minimum time for shrinking, which otherwise gets a tenth of the run time. A short trial needs about a CPU minute.
 const MIN_SHRINKING_TIME: Duration = Duration::from_secs(180);
 
-/// Minimum remaining time to start another mutant, which takes minutes to build.
-const MIN_MUTANT_TIME: Duration = Duration::from_secs(240);
+/// The default of `--small`.
+const SMALL_PERCENT: u8 = 60;
 
 const RETRY_HELP: &str = "First repeat the failures in the failing.toml or report.json of an earlier run, and continue \
                           its history; or repeat the shrunk trials in a directory";
@@ -76,9 +77,10 @@ Examples:
 
 A run begins with a canary: a trial on disks that lose synced data, which must fail. If it passes, the testbed is \
 broken: nothing else runs, and the exit code is 1. Next come earlier failures, for a tenth of the time, \
-and then new seeds. The scenario `squall` is a short \
-trial of a small cluster. In `lasting-faults`, each seed is a matrix case of faults that never end, and in \
-`failing-calls` the fault of one call to the machine.
+and then new seeds. In `small`, each seed aims one or two faults at a few \
+workloads, and a scenario with an application gets such trials too. The scenario `squall` is a short trial of a whole \
+cluster. In `lasting-faults`, each seed is a matrix case of faults that never end, and in `failing-calls` the fault of \
+one call to the machine. These lists of cases go on where the last run stopped.
 
 The results are in DIR/index.html and DIR/summary.md. Failures set the exit code, as for `run`. Warnings, which are \
 alarms that may be harmless, and changes from the baseline do not. See docs/testbed/nightly.md.")]
@@ -97,11 +99,15 @@ pub struct Nightly {
     /// warnings
     #[arg(long, value_name = "FILE")]
     pub recordings: Option<PathBuf>,
-    /// Scenarios to run, with equal shares of the CPU time; `scripts` stands for recorded and generated scripts
+    /// Scenarios to run; `scripts` stands for recorded and generated scripts
     #[arg(long, value_name = "NAME|FILE.toml,...", value_delimiter = ',')]
     #[arg(default_values_t = DEFAULT_SCENARIOS.map(String::from))]
     pub scenario: Vec<String>,
-    /// Percentage of the time to reserve for a sample of the planted bugs; `mutants` tries all of them
+    /// Percentage of the time for small trials; the other scenarios get equal shares of the rest
+    #[arg(long, value_name = "PERCENT", default_value_t = SMALL_PERCENT)]
+    #[arg(value_parser = clap::value_parser!(u8).range(0..=100))]
+    pub small: u8,
+    /// Percentage of the time to reserve for a search for the planted bugs, besides the time of their build
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=90))]
     pub mutants: u8,
     #[command(flatten)]
@@ -138,11 +144,12 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     let scripts = arguments.scripts(baseline.as_ref());
     scripts.check().map_err(usage)?;
     let earlier = earlier(flags).map_err(usage)?;
-    let trials = NightTrials::new(&arguments.scenario, seed, &earlier.known, arguments.time(), flags).map_err(usage)?;
+    let plan = shares::Plan::new(&arguments.scenario, arguments.small).map_err(usage)?;
+    let trials = NightTrials::new(&plan, seed, &earlier, arguments.time(), flags);
     let command = format!("{NAME} --seed {seed} --minutes {minutes}");
-    let has_scripts = arguments.scenario.iter().any(|it| it == scripts::NAME);
     let settings = Settings::new(&command)
-        .with("--scenario", (Vec::from_iter(trials.fresh().iter().map(|it| &it.config)), has_scripts))
+        .with("--small", arguments.small)
+        .with("--scenario", (&plan.trials, plan.scripts))
         .with("the seeds of --retry", &earlier.known)
         .with("the source of the test", trials::invocation::TEST_SOURCES.get())
         .with("--mutants", arguments.mutants)
@@ -181,7 +188,7 @@ pub fn nightly(arguments: &Nightly) -> anyhow::Result<Exit> {
     // A nightly run is long, so each failure is printed as soon as it is found.
     let output = runner.output;
     runner.output = if output == Output::Brief { Output::Verbose } else { output };
-    run_parts(arguments, &scripts, trials, &mut night, &mut runner)?;
+    run_parts(arguments, (&scripts, plan.scripts), trials, &mut night, &mut runner)?;
     runner.output = output;
     night.unfinished = runner.campaign.interrupted.then_some(earlier.known);
     runner.finish(settings, &night)
@@ -209,7 +216,7 @@ fn write_unfinished(report: &Report, earlier: &known::File, runner: &Runner) -> 
 /// Runs the scripts, the trials, the shrinking and the mutants, each for its share of the time.
 fn run_parts(
     arguments: &Nightly,
-    scripts: &NightScripts<'_>,
+    (scripts, share_of_scripts): (&NightScripts<'_>, f64),
     mut trials: NightTrials,
     night: &mut Night,
     runner: &mut Runner,
@@ -217,9 +224,8 @@ fn run_parts(
     let begun = Instant::now();
     let whole = arguments.time();
     let for_mutants = whole * u32::from(arguments.mutants) / 100;
-    let has_scripts = arguments.scenario.iter().any(|it| it == scripts::NAME);
-    let for_scripts = has_scripts.then(|| (whole - for_mutants) / (trials.fresh().len() as u32 + 1));
-    if has_scripts || !trials.known_scripts.is_empty() || arguments.recordings.is_some() {
+    let for_scripts = (share_of_scripts > 0.0).then(|| (whole - for_mutants).mul_f64(share_of_scripts));
+    if for_scripts.is_some() || !trials.known_scripts.is_empty() || arguments.recordings.is_some() {
         runner.output.line("running scripts");
         let report = scripts.run(runner, &trials.known_scripts, night.seed * SEEDS_PER_NIGHT, for_scripts)?;
         trials.retried.add_scripts(&mut night.alarms, &report);
@@ -243,13 +249,14 @@ fn run_parts(
     alarms::shrink_all(&mut night.alarms, scripts, night.scripts.as_ref(), for_shrinking, runner);
     if arguments.mutants > 0 && !is_interrupted() {
         let Flags { jobs, shard, .. } = arguments.flags;
-        night.mutants = Some(sample(jobs, shard.unwrap_or_default(), night.seed, Instant::now() + for_mutants)?);
+        let search_s = for_mutants.as_secs() * campaign::jobs(jobs) as u64;
+        night.mutants = Some(mutants::search(shard.unwrap_or_default(), search_s, jobs)?);
     }
     Ok(())
 }
 
 /// Returns the other options that determine what a nightly run does, each with a leading space.
-fn options(Nightly { scenario, flags, baseline, recordings, mutants, .. }: &Nightly) -> String {
+fn options(Nightly { scenario, flags, baseline, recordings, small, mutants, .. }: &Nightly) -> String {
     let path = |it: &Option<PathBuf>| it.as_ref().map(|it| it.display().to_string());
     let options = [
         ("scenario", Some(scenario.join(","))),
@@ -257,6 +264,7 @@ fn options(Nightly { scenario, flags, baseline, recordings, mutants, .. }: &Nigh
         ("retry", path(&flags.retry)),
         ("baseline", path(baseline)),
         ("recordings", path(recordings)),
+        ("small", (*small != SMALL_PERCENT).then(|| small.to_string())),
         ("mutants", (*mutants > 0).then(|| mutants.to_string())),
     ];
     options.into_iter().filter_map(|(flag, value)| Some(format!(" --{flag} {}", reports::quoted(&value?)))).collect()
@@ -273,36 +281,7 @@ fn random_night() -> anyhow::Result<u64> {
 
 /// Returns the directory for a scenario's report: the scenario's name, or the path of its file in one word.
 fn subdirectory(scenario: &str) -> String {
-    scenario.replace(['/', '\\'], "_")
-}
-
-/// Tries mutants until the deadline, in an order derived from the nightly run's seed.
-fn sample(jobs: Option<u16>, shard: Shard, night: u64, until: Instant) -> anyhow::Result<Vec<mutants::Row>> {
-    let mut rows = Vec::new();
-    for (_, name) in (0..).zip(shuffled(mutants::names()?, night)).filter(|(at, _)| shard.has(*at)) {
-        let left = until.saturating_duration_since(Instant::now());
-        if left < MIN_MUTANT_TIME {
-            break;
-        }
-        let budget_s = (left.as_secs() * campaign::jobs(jobs) as u64).min(MUTANT_BUDGET_S);
-        let effort = SearchLimits { budget_s, ..SearchLimits::default() };
-        let row = mutants::one(&name, effort, jobs)?;
-        // A missed mutant is not reported if the deadline cut its search short.
-        if !(row.is_missed() && budget_s < MUTANT_BUDGET_S) {
-            rows.push(row);
-        }
-    }
-    Ok(rows)
-}
-
-/// Returns the names in an order that is derived from `number`.
-fn shuffled(mut names: Vec<String>, number: u64) -> Vec<String> {
-    let mut random = rt::random::Random::from_seed(number);
-    for at in (1..names.len()).rev() {
-        let other = random.below(at as u64 + 1);
-        names.swap(at, usize::try_from(other).unwrap_or(at));
-    }
-    names
+    scenario.replace(['/', '\\', ':'], "_")
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ pub struct Repeat {
     pub config: Config,
     /// The seeds to run, as far as there is time.
     pub seeds: Vec<u64>,
-    /// True if it is from `--retry`. It then runs at least once.
+    /// True if it is from `--retry`. It then goes before the built-in ones.
     pub is_retried: bool,
 }
 
@@ -55,13 +55,12 @@ fn seeds(shard: Shard, fresh: u64) -> Vec<u64> {
 /// Removes the seeds that do not fit into `budget`. The failures take turns, and the first one depends on `night`, so
 /// that none is left out every night.
 pub fn fit(repeats: &mut [Repeat], night: u64, mut budget: Duration, cost: impl Fn(&Config) -> Duration) {
-    let mut counts = Vec::from_iter(repeats.iter().map(|it| usize::from(it.is_retried)));
-    for retried in repeats.iter().filter(|it| it.is_retried) {
-        budget = budget.saturating_sub(cost(&retried.config));
-    }
+    let mut counts = vec![0; repeats.len()];
     let first = night.checked_rem(repeats.len() as u64).unwrap_or(0) as usize;
+    let mut order = Vec::from_iter((first..repeats.len()).chain(0..first));
+    order.sort_by_key(|at| !repeats[*at].is_retried);
     for round in 0..MAX_TRIALS {
-        for at in (first..repeats.len()).chain(0..first) {
+        for &at in &order {
             let is_due = counts[at] == round && round < repeats[at].seeds.len();
             if let Some(left) = budget.checked_sub(cost(&repeats[at].config)).filter(|_| is_due) {
                 budget = left;
@@ -77,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failures_take_turns_and_retried_ones_always_run() {
+    fn failures_take_turns_and_retried_ones_go_first() {
         let counts = |night, budget_s| {
             let mut repeats = [(1, false), (6, false), (7, false), (3, true)].map(|(rate, is_retried)| Repeat {
                 config: Config { rate, ..simulated::scenario("calm").unwrap() },
@@ -87,7 +86,7 @@ mod tests {
             fit(&mut repeats, night, Duration::from_secs(budget_s), |it| Duration::from_secs(it.rate.into()));
             repeats.map(|it| it.seeds.len())
         };
-        assert_eq!(counts(0, 0), [0, 0, 0, 1]);
+        assert_eq!([0, 3].map(|budget_s| counts(0, budget_s)), [[0; 4], [0, 0, 0, 1]]);
         assert_eq!([0, 2].map(|night| counts(night, 11)), [[2, 1, 0, 1], [1, 0, 1, 1]]);
         assert_eq!(counts(0, 34), [2; 4]);
         assert_eq!(counts(0, 1000), [MAX_TRIALS; 4]);

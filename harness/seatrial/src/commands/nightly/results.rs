@@ -27,6 +27,8 @@ pub struct Night {
     pub(super) baseline: Option<scripts::Baseline>,
     pub(super) comparison: Option<Comparison>,
     pub(super) alarms: Alarms,
+    /// For each scenario with a list of cases, the seed after the last that ran.
+    pub(super) next_seeds: BTreeMap<String, u64>,
     /// The nights before this one.
     pub(super) nights: Vec<PastNight>,
     /// Set if the run was interrupted: the failures of `--retry`, some of which may not have been run.
@@ -57,6 +59,10 @@ impl Results for Night {
             (Some(sum), Some(more)) => sum.merge(more),
             (Some(_), None) => {}
             (None, more) => self.scripts = more,
+        }
+        // The next night begins where the slowest shard stopped, so that no case is skipped.
+        for (scenario, seed) in other.next_seeds {
+            self.next_seeds.entry(scenario).and_modify(|own| *own = seed.min(*own)).or_insert(seed);
         }
         self.alarms.merge(other.alarms);
         self.unjudged.extend(other.unjudged);
@@ -130,7 +136,8 @@ impl Night {
     fn history(&self, campaign: &Campaign) -> Vec<PastNight> {
         let fresh = self.scenarios.iter().filter(|(it, _)| it.run.shrunk_for.is_none());
         let fresh = Vec::from_iter(fresh.map(|(it, _)| (it.run.scenario.as_str(), &it.summary)));
-        let own = PastNight::of(self.seed, campaign.begun_unix_s, campaign.commit.clone(), &fresh);
+        let mut own = PastNight::of(self.seed, campaign.begun_unix_s, campaign.commit.clone(), &fresh);
+        own.next_seeds.clone_from(&self.next_seeds);
         let is_whole = campaign.shard.is_none() && self.unfinished.is_none();
         reports::last_nights(self.nights.iter().cloned().chain(is_whole.then_some(own)).collect())
     }
@@ -182,7 +189,7 @@ impl Night {
             exit => exit,
         };
         let scripts = self.scripts.as_ref().map(scripts::Report::exit).filter(|it| *it != Exit::HELD);
-        let mutants = self.mutants.as_ref().filter(|rows| !MutationSummary::of(rows).good()).map(|_| Exit::SAFETY);
+        let mutants = self.mutants.as_ref().filter(|rows| !MutationSummary::of(rows).is_sound()).map(|_| Exit::SAFETY);
         match trials {
             Exit::HELD | Exit::NOT_EXERCISED | Exit::INTERRUPTED => scripts.or(mutants).unwrap_or(trials),
             failure => failure,
@@ -191,10 +198,10 @@ impl Night {
 }
 
 /// Returns the exit code for all trials together. Unexercised orchestrator guarantees are tolerated if only a few
-/// trials had an orchestrator, however many trials of a store or of the matrix ran.
+/// trials had an orchestrator, however many trials of a store or narrow ones ran.
 fn exit_of(merged: &Summary) -> Exit {
-    let few_clusters =
-        merged.clusters.is_some_and(|clusters| clusters.trials < ALL_EXERCISED_FROM + merged.grid.trials());
+    let narrow = merged.narrow_trials.max(merged.grid.trials());
+    let few_clusters = merged.clusters.is_some_and(|clusters| clusters.trials < ALL_EXERCISED_FROM + narrow);
     let of_a_store = |id: &Guarantee| id.guaranteed().scope == Scope::Store;
     match Exit::of(merged) {
         Exit::NOT_EXERCISED

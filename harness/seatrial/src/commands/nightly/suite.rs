@@ -1,23 +1,22 @@
 //! The simulated trials of a nightly run: first earlier failures, and then fresh seeds for each scenario.
 //!
-//! **Invariant:** scenarios get equal shares of the CPU time, whatever their trials cost
-//! (`the_scenario_with_the_least_cpu_time_is_next`).
+//! **Invariant:** a list of cases goes on where the last night stopped (`a_night_goes_on_where_the_last_one_stopped`).
 
 use super::alarms::Retried;
-use super::known::Known;
+use super::known::{self, Known};
 use super::repeats::{self, Repeat};
+use super::shares::{Plan, Share, next_case};
 use super::{Night, subdirectory};
 use crate::commands::scripts;
-use campaign::{Campaign, Flags, Limit, Outcome, Runner, Suite, Verdict};
+use campaign::{Campaign, Flags, Outcome, Runner, Suite, Verdict};
 use record::Config;
-use reports::Alarms;
+use reports::{Alarms, PastNight};
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
+use trials::cost;
 use trials::run::{Job, ScenarioTrials};
-use trials::setting::Setting;
-use trials::{cost, trial};
 
 /// Size of the seed range of one nightly run: more seeds than it can try.
 pub const SEEDS_PER_NIGHT: u64 = 1 << 20;
@@ -36,75 +35,51 @@ pub struct NightTrials {
     fresh: usize,
     /// The CPU time used by each scenario. Shared with the case iterator, which picks the next scenario by it.
     shares: Rc<RefCell<Vec<Share>>>,
+    /// The first fresh seed of each scenario that gets some.
+    first_seeds: Vec<u64>,
     running: BTreeMap<Case, Instant>,
     known: Vec<Case>,
     /// The failures of `--retry`, each with the scenario that repeats it, if it can run.
     earlier: Vec<(Known, Option<String>)>,
-    /// The built-in regressions for which this night has no time.
+    /// The earlier failures for which this night has no time.
     left_out: Vec<String>,
     /// The known seeds of scripts.
     pub known_scripts: Vec<u64>,
     pub retried: Retried,
     time: Duration,
-    /// The time after which no built-in regression starts, counted from `began`. A busy machine exceeds any estimate.
+    /// The time after which no earlier failure starts, counted from `began`. A busy machine exceeds any estimate.
     repeats_time: Duration,
     began: Instant,
     alarms: Alarms,
 }
 
-/// The CPU time that a scenario has used.
-#[derive(Clone, Copy, Default)]
-struct Share {
-    last_seed: u64,
-    running: u64,
-    finished: u64,
-    spent_ns: u64,
-}
-
-impl Share {
-    /// Returns the time used, counting each running trial at the average cost. Returns `u64::MAX` while the first trial
-    /// is running, so that no second one starts before the cost is known.
-    fn expected_ns(&self) -> u64 {
-        match self.spent_ns.checked_div(self.finished) {
-            Some(each_ns) => self.spent_ns + each_ns * self.running,
-            None if self.running == 0 => 0,
-            None => u64::MAX,
-        }
-    }
-}
-
-/// Returns the next seed of the scenario that has had the least CPU time.
-fn next_case(shares: &mut [Share]) -> Option<Case> {
-    let (position, share) = shares.iter_mut().enumerate().min_by_key(|(_, share)| share.expected_ns())?;
-    share.last_seed += 1;
-    Some((position, share.last_seed))
+/// Returns the first fresh seed of a scenario. If its seeds go through a list of cases, that has the case after the
+/// last one of the night before. A night that is repeated begins where it did then.
+fn first_seed(config: &Config, night: u64, nights: &[PastNight]) -> u64 {
+    let lowest = night * SEEDS_PER_NIGHT + 1;
+    let before = nights.iter().take_while(|it| it.seed != night);
+    let next = before.filter_map(|it| it.next_seeds.get(&config.scenario)).last();
+    let continued = |(next, period): (&u64, u64)| lowest + (next % period + period - lowest % period) % period;
+    next.zip(simulated::period(config)).map_or(lowest, continued)
 }
 
 impl NightTrials {
-    /// Plans the trials of the nightly run with the seed `night`. The `earlier` failures all run. Further seeds of
-    /// them, and the built-in regressions, fill up their share of the `whole` time.
-    pub fn new(
-        names: &[String],
-        night: u64,
-        earlier: &[Known],
-        whole: Duration,
-        flags: &Flags,
-    ) -> Result<Self, String> {
+    /// Plans the trials of the nightly run with the seed `night`. The `earlier` failures, further seeds of them, and
+    /// the built-in regressions fill their share of the `whole` time.
+    pub fn new(plan: &Plan, night: u64, earlier: &known::File, whole: Duration, flags: &Flags) -> Self {
         let suite = |config: Config| {
             let out = flags.out.join(subdirectory(&config.scenario));
             ScenarioTrials::new(config, 0..0, &out)
         };
-        // Each scenario counts once, however often it is named.
-        let names: BTreeSet<&str> = names.iter().map(String::as_str).collect();
-        let settings = names.iter().filter(|it| **it != scripts::NAME);
-        let settings = settings.map(|name| Setting { scenario: (*name).to_owned(), ..Setting::default() });
-        let mut scenarios = settings.map(|it| trial::config(&it).map(suite)).collect::<Result<Vec<_>, _>>()?;
+        let mut scenarios = Vec::from_iter(plan.trials.iter().map(|(config, _)| suite(config.clone())));
+        let first_seeds = Vec::from_iter(scenarios.iter().map(|it| first_seed(&it.config, night, &earlier.nights)));
         let fresh = scenarios.len();
         let shard = flags.shard.unwrap_or_default();
         let last_seed = night * SEEDS_PER_NIGHT;
-        let ours = earlier.iter().filter(|it| shard.has(it.seed));
+        let ours = earlier.known.iter().filter(|it| shard.has(it.seed));
         let (of_scripts, of_trials): (Vec<_>, Vec<_>) = ours.partition(|it| it.scenario == scripts::NAME);
-        let mut repeats = Repeat::built_in(|name| names.contains(name), shard, last_seed);
+        let is_planned = |name: &str| scenarios.iter().any(|it| it.config.scenario == name);
+        let mut repeats = Repeat::built_in(is_planned, shard, last_seed);
         let mut earlier = Vec::new();
         for known in of_trials {
             let repeat = Repeat::of_known(known, &flags.out, shard, last_seed);
@@ -127,11 +102,15 @@ impl NightTrials {
             retried.0.extend(seeds.iter().filter(|_| is_retried).map(|seed| (config.scenario.clone(), *seed)));
             scenarios.extend(position.is_none().then(|| suite(config)));
         }
-        let shares = vec![Share { last_seed, ..Share::default() }; scenarios.len()];
-        Ok(Self {
+        let mut shares = vec![Share::default(); scenarios.len()];
+        for ((share, (_, weight)), seed) in shares.iter_mut().zip(&plan.trials).zip(&first_seeds) {
+            (share.weight, share.next_seed) = (*weight, *seed);
+        }
+        Self {
             scenarios,
             fresh,
             shares: Rc::new(RefCell::new(shares)),
+            first_seeds,
             running: BTreeMap::new(),
             known,
             earlier,
@@ -142,7 +121,7 @@ impl NightTrials {
             repeats_time: whole.mul_f64(REPEATS_SHARE),
             began: Instant::now(),
             alarms: Alarms::default(),
-        })
+        }
     }
 
     /// Returns the scenarios that get fresh seeds.
@@ -173,8 +152,13 @@ impl NightTrials {
     /// Adds the results to those of the nightly run.
     pub fn add_to(self, night: &mut Night, campaign: &Campaign) {
         for (position, (scenario, share)) in self.scenarios.iter().zip(self.shares.take()).enumerate() {
-            let is_retried = self.retried.0.iter().any(|(name, _)| *name == scenario.config.scenario);
-            if position < self.fresh || is_retried || share.finished > 0 {
+            if let Some(&first) =
+                self.first_seeds.get(position).filter(|_| simulated::period(&scenario.config).is_some())
+            {
+                let last = scenario.results.range(first..share.next_seed).next_back();
+                night.next_seeds.insert(scenario.config.scenario.clone(), last.map_or(first, |(seed, _)| seed + 1));
+            }
+            if position < self.fresh || share.finished > 0 {
                 night.add(scenario.trials(campaign), share.spent_ns);
             }
         }
@@ -201,7 +185,7 @@ impl Suite for NightTrials {
 
     fn job(&mut self, &(position, seed): &Case) -> Option<Job> {
         let is_retried = self.retried.0.contains(&(self.scenarios[position].config.scenario.clone(), seed));
-        if position >= self.fresh && !is_retried && self.began.elapsed() > self.repeats_time {
+        if (position >= self.fresh || is_retried) && self.began.elapsed() > self.repeats_time {
             return None;
         }
         self.running.insert((position, seed), Instant::now());
@@ -231,8 +215,8 @@ impl Suite for NightTrials {
         seed
     }
 
-    fn limit(&self) -> Option<Limit> {
-        Some(Limit::Wall(self.time))
+    fn limit(&self) -> Option<Duration> {
+        Some(self.time)
     }
 }
 
@@ -240,29 +224,37 @@ impl Suite for NightTrials {
 mod tests {
     use super::*;
     use campaign::Shard;
+    use std::collections::BTreeSet;
 
-    #[test]
-    fn the_scenario_with_the_least_cpu_time_is_next() {
-        let mut shares = [Share::default(); 3];
-        let costs_ns = [1, 10, 80];
-        for _ in 0..2_000 {
-            let (position, _) = next_case(&mut shares).unwrap();
-            shares[position].spent_ns += costs_ns[position];
-            shares[position].finished += 1;
-        }
-        let spent = shares.map(|it| it.spent_ns);
-        assert!(spent.iter().max().unwrap() - spent.iter().min().unwrap() <= 80, "at most one trial apart: {spent:?}");
+    fn trials(scenario: &str, night: u64, earlier: &known::File, flags: &Flags) -> NightTrials {
+        NightTrials::new(
+            &Plan::new(&[scenario.to_owned()], 60).unwrap(),
+            night,
+            earlier,
+            Duration::from_secs(600),
+            flags,
+        )
     }
 
     #[test]
-    fn running_trials_count_and_a_new_scenario_first_runs_once() {
-        let share = |running, finished, spent_ns| Share { last_seed: 0, running, finished, spent_ns };
-        let next = |mut shares: [Share; 2]| next_case(&mut shares).unwrap().0;
-        assert_eq!(next([share(0, 0, 0), share(0, 0, 0)]), 0);
-        assert_eq!(next([share(1, 0, 0), share(0, 0, 0)]), 1, "the second has never run");
-        assert_eq!(next([share(0, 1, 1), share(1, 0, 0)]), 0, "the cost of the second is unknown");
-        assert_eq!(next([share(0, 1, 1), share(0, 1, 2)]), 0);
-        assert_eq!(next([share(2, 1, 1), share(0, 1, 2)]), 1, "the first is expected to reach 3");
+    fn a_night_goes_on_where_the_last_one_stopped() {
+        let (mut earlier, mut cases) = (known::File::default(), Vec::new());
+        for number in [7, 3, 3] {
+            let mut trials = trials("small", number, &earlier, &Flags::default());
+            let config = trials.scenarios[0].config.clone();
+            for (_, seed) in Vec::from_iter(trials.cases().take(5)) {
+                assert_eq!(seed / SEEDS_PER_NIGHT, number);
+                cases.push(seed % simulated::period(&config).unwrap());
+                trials.scenarios[0].results.insert(seed, <_>::default());
+            }
+            let mut night = Night { seed: number, ..Night::default() };
+            trials.add_to(&mut night, &Campaign::default());
+            let mut past = PastNight::of(number, 0, None, &[]);
+            past.next_seeds = night.next_seeds;
+            earlier.nights.push(past);
+        }
+        let steps = Vec::from_iter(cases.iter().map(|case| case - cases[0]));
+        assert_eq!(steps, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 5, 6, 7, 8, 9]);
     }
 
     #[test]
@@ -276,7 +268,7 @@ mod tests {
                 trial: None,
             });
             let flags = Flags { shard: Some(Shard { index: 0, count: 2 }), ..Flags::default() };
-            NightTrials::new(&["busy".to_owned()], night, &known, Duration::ZERO, &flags).unwrap()
+            trials("busy", night, &known::File { known: known.into(), nights: Vec::new() }, &flags)
         };
         assert_eq!(plan(3).known_scripts, [4]);
         assert_eq!(plan(3).known, [(1, 450)]);

@@ -89,9 +89,6 @@ pub struct Scripts {
     /// File for a short result, for `mutants`
     #[arg(long, hide = true)]
     brief: Option<PathBuf>,
-    /// CPU seconds after which no further script starts, for `mutants`
-    #[arg(long, hide = true)]
-    budget: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]

@@ -4,7 +4,7 @@ use super::case::{Case, Check, Checked, Failure, Job, Oracle, Shrunk};
 use super::{Baseline, MAX_COUNT, NAME, Report, Scripts};
 use crate::commands::shrink::Deadline;
 use anyhow::Context;
-use campaign::{Campaign, Limit, Outcome, Runner, Settings, Suite, Totals, Verdict, Workers, write_file};
+use campaign::{Campaign, Outcome, Runner, Settings, Suite, Totals, Verdict, Workers, write_file};
 use scripts::{Packed, Script};
 use std::ops::Range;
 use std::path::Path;
@@ -64,7 +64,7 @@ impl Search {
         let count = match arguments.count {
             Some(count) => count,
             None if case.is_some() => 1,
-            None if arguments.seconds.or(arguments.budget).is_some() => MAX_COUNT,
+            None if arguments.seconds.is_some() => MAX_COUNT,
             None if arguments.seed.is_some() => 1,
             None if !file.is_empty() => file.len() as u64,
             None if oracles == [Oracle::Kubernetes] => recordings,
@@ -221,8 +221,7 @@ impl Suite for Search {
         case.seed
     }
 
-    fn limit(&self) -> Option<Limit> {
-        let cpu = self.arguments.budget.map(Duration::from_secs).map(Limit::Cpu);
-        self.arguments.seconds.map(Duration::from_secs).map(Limit::Wall).or(cpu)
+    fn limit(&self) -> Option<Duration> {
+        self.arguments.seconds.map(Duration::from_secs)
     }
 }

@@ -1,13 +1,15 @@
 //! Chooses smaller trials to try, beginning with those that are likely to remove a lot.
 //!
-//! First the time after the failure is removed, then kinds of fault, then single faults (delta debugging: Zeller and
-//! Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). Then the trial's length, its workload and
-//! the durations of its faults are reduced, until nothing more can be removed.
+//! First the time after the failure is removed, and then the hosts and workloads that it does not need, which makes
+//! all further attempts cheaper. Then come kinds of fault and single faults (delta debugging: Zeller and Hildebrandt,
+//! "Simplifying and Isolating Failure-Inducing Input", 2002), the trial's length, its load and the durations of its
+//! faults, until nothing more can be removed.
 //!
 //! **Invariant:** every case that is kept failed when it was tried (`only_failing_cases_are_kept`).
 
-use faults::{Fault, Kind, Ns};
-use record::{Case, Cluster, Config, Step, TrialKind};
+use faults::aim::{Situation, Topology, resolve};
+use faults::{Fault, Hosts, Kind, Ns, Target};
+use record::{Case, Cluster, Config, Step, TrialKind, UserWorkload};
 use std::collections::BTreeSet;
 
 /// Runs smaller trials.
@@ -57,6 +59,7 @@ impl<A: Attempt> Reduction<'_, A> {
     fn all(&mut self) -> Result<(), StopReason> {
         for _ in 0..MAX_ROUNDS {
             let before = self.best.clone();
+            self.cluster()?;
             self.kinds()?;
             self.faults()?;
             self.changes()?;
@@ -192,9 +195,52 @@ impl<A: Attempt> Reduction<'_, A> {
         })
     }
 
-    /// Reduces the load and the number of hosts.
-    fn workload(&mut self) -> Result<(), StopReason> {
+    /// Removes servers, nodes and workloads.
+    fn cluster(&mut self) -> Result<(), StopReason> {
+        for members in [1, 3].into_iter().filter(|it| *it < self.best.config.members).collect::<Vec<_>>() {
+            let change = reports::counted(members.into(), "server");
+            if self.with_hosts(&change, |config| config.members = members)? {
+                break;
+            }
+        }
         // An application needs its nodes.
+        if self.best.config.kind() == TrialKind::Application {
+            return Ok(());
+        }
+        let halve = |cluster: &mut Cluster| {
+            cluster.nodes = half(cluster.nodes);
+            cluster.zones = cluster.zones.min(cluster.nodes);
+        };
+        while self.with_hosts("half the nodes", |config| config.cluster.iter_mut().for_each(halve))? {}
+        // These two are parts of the cluster.
+        let is_optional = |it: &UserWorkload| !matches!(it, UserWorkload::Cloud | UserWorkload::Etcd);
+        for workload in self.best.config.workloads.clone().into_iter().flatten().filter(is_optional) {
+            let change = format!("no {}", workload.row().name);
+            self.configured(&change, |config| config.workloads.iter_mut().for_each(|it| _ = it.remove(&workload)))?;
+        }
+        Ok(())
+    }
+
+    /// Tries fewer hosts, without the faults that then have no host to hit.
+    fn with_hosts(&mut self, change: &str, with: impl Fn(&mut Config)) -> Result<bool, StopReason> {
+        let mut case = self.best.clone();
+        with(&mut case.config);
+        let Hosts { members, client_hosts, nodes, .. } = simulated::hosts(&case.config);
+        let topology = Topology { members, client_hosts, nodes };
+        let has_host = |fault: &mut Fault| match fault.what.target_mut() {
+            Some(Target::Members(all)) => keep_below(all, members),
+            Some(Target::Nodes(all)) => keep_below(all, nodes),
+            Some(Target::Pods(_)) | None => true,
+            Some(target) => !resolve(target, &Situation::default(), topology).is_empty(),
+        };
+        if case.config != self.best.config {
+            case.faults.retain_mut(has_host);
+        }
+        self.keep_if_fails(case, change)
+    }
+
+    /// Reduces the load.
+    fn workload(&mut self) -> Result<(), StopReason> {
         if self.best.config.kind() == TrialKind::Application {
             return Ok(());
         }
@@ -212,7 +258,6 @@ impl<A: Attempt> Reduction<'_, A> {
         self.halved("half the pods", |config| {
             shrunk(config, |cluster| cluster.pods = half(cluster.pods).max(cluster.apps).min(cluster.pods));
         })?;
-        self.halved("half the nodes", |config| shrunk(config, |cluster| cluster.nodes = half(cluster.nodes)))?;
         self.halved("half the users' writes", |config| {
             shrunk(config, |cluster| cluster.writes_per_ks = half(cluster.writes_per_ks));
         })?;
@@ -262,6 +307,12 @@ impl<A: Attempt> Reduction<'_, A> {
     }
 }
 
+/// Removes the numbers from `count` on. Returns whether any are left.
+fn keep_below(numbers: &mut Vec<u32>, count: u32) -> bool {
+    numbers.retain(|it| *it < count);
+    !numbers.is_empty()
+}
+
 /// Returns half of a number, rounded up.
 fn half(count: u32) -> u32 {
     count.div_ceil(2)
@@ -270,7 +321,7 @@ fn half(count: u32) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use faults::{FaultAction, Target, Trigger};
+    use faults::{FaultAction, Trigger};
     use record::CASE_FORMAT;
 
     fn fault(id: u32, kind: Kind) -> Fault {

@@ -10,6 +10,7 @@ mod admission;
 mod assumptions;
 mod clients;
 mod dead_ends;
+mod recovery;
 mod requests;
 mod steps;
 mod tally;
@@ -41,6 +42,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use view::View;
+
+pub use recovery::expect_only_recovery;
 
 /// Maximum time for nodes to become ready. The users of a base let some join late.
 const MAX_BOOT: Duration = Duration::from_secs(120);

@@ -73,6 +73,7 @@ fn moved_servers_survive_a_failure_as_soon_as_status_succeeds() {
         conformance: |_| unreachable!(),
         read_application: |_| unreachable!(),
         test_scenario: || None,
+        expect_only_recovery: |_| unreachable!(),
         application: |_, _, _| unreachable!(),
     });
     for seed in 6..=8 {

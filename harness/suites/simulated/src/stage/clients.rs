@@ -14,7 +14,7 @@ use workloads::store::Setting;
 impl Stage {
     /// Starts the probes, and the clients that wait for the fault phase.
     pub(super) fn start_clients(self: &Arc<Self>, seed: u64) {
-        if let Some((host, probing)) = self.nodes.crowd.zip(self.probing(seed)) {
+        if let Some((host, probing)) = self.nodes.crowd.zip(self.probing(seed)).filter(|_| self.config.has_probes()) {
             if self.schedule.has_neighbours() {
                 self.world.spawn_on(host, "probe", cluster::probe_bystander(probing.clone()));
             }
@@ -49,12 +49,16 @@ impl Stage {
         if self.config.kind() == TrialKind::Cloud {
             return cluster::run_host(probing.setting, host).await;
         }
-        let avoids_unreachable = probing.nodes.len() <= MAX_PROBING_NODES;
-        let proxy = ProxyConfig { avoids_unreachable, ..ProxyConfig::new("", DOMAIN) };
-        let servers = client::Servers::new(self.api_servers());
-        let api = client::Client::with_servers(client::ClientConfig::new(Vec::new(), "kube-proxy"), &servers);
-        drop(rt::task::spawn("proxy", proxy::run(proxy, api)));
-        drop((host == 0).then(|| rt::task::spawn("probe", cluster::probe_service(probing.clone()))));
+        if self.config.has_probes() || probing.cluster.calls_per_s > 0 {
+            let avoids_unreachable = probing.nodes.len() <= MAX_PROBING_NODES;
+            let proxy = ProxyConfig { avoids_unreachable, ..ProxyConfig::new("", DOMAIN) };
+            let servers = client::Servers::new(self.api_servers());
+            let api = client::Client::with_servers(client::ClientConfig::new(Vec::new(), "kube-proxy"), &servers);
+            drop(rt::task::spawn("proxy", proxy::run(proxy, api)));
+        }
+        if self.config.has_probes() && host == 0 {
+            drop(rt::task::spawn("probe", cluster::probe_service(probing.clone())));
+        }
         if self.origin_ns.get().is_none() {
             cluster::grant(&probing).await;
         }
@@ -62,7 +66,9 @@ impl Stage {
             self.phases.changed().await;
         }
         let config = Config { faults_ns: self.origin_ns() + self.config.faults_ns, ..self.config.clone() };
-        drop(rt::task::spawn("store-clients", self.store_clients(&config, host, seed)));
+        if config.rate > 0 {
+            drop(rt::task::spawn("store-clients", self.store_clients(&config, host, seed)));
+        }
         cluster::run_host(cluster::Setting { config, ..probing.setting }, host).await;
         // The tasks end with this process, and an application may need them for longer than its users run.
         std::future::pending().await

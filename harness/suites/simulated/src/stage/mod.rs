@@ -60,7 +60,8 @@ pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Out
     if crate::settings::draws_knobs(&trial) {
         rt::knobs::draw(trial.seed);
     }
-    if trial.config.failover(trial.seed).is_some() {
+    let is_small_and_fast = trial.config.small.is_some() && trial.config.cluster.iter().any(|it| it.fast_failover);
+    if trial.config.failover(trial.seed).is_some() || is_small_and_fast {
         rt::knobs::set_extreme(record::bounds::FORCED_DETACH_KNOB);
     }
     let stage = Arc::new(Stage::new(world, &trial, foreign));
@@ -271,9 +272,7 @@ impl Stage {
     fn notify_storm(self: &Arc<Self>, now_ns: Ns, host: Host, sign: Sign<'_>) {
         match sign {
             Sign::Mark(text) => {
-                let is_awaited =
-                    host.member().is_some_and(|member| lock(&self.injector).faults.marked(now_ns, member, text));
-                if is_awaited {
+                if lock(&self.injector).faults.marked(now_ns, host, text) {
                     self.due.notify_one();
                 }
             }

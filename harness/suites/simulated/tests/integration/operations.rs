@@ -10,6 +10,7 @@ fn a_trial_with_real_certificates_holds_and_gives_the_same_log() {
         conformance: |_| unreachable!(),
         read_application: |_| unreachable!(),
         test_scenario: || None,
+        expect_only_recovery: |_| unreachable!(),
         application: |_, _, _| unreachable!(),
     });
     let mut short = Trial { keep_log: true, ..trial(scenario("operations").expect("it is listed"), 1) };
