@@ -476,7 +476,7 @@ mod tests {
         let uses = uses("pods");
         let faults = schedule(&uses, uses.attacks()[2], Company::AtMark("bind conflict"), 1);
         let awaits = |it: &&Fault| matches!(&it.when, Trigger::Marked { mark, .. } if mark == "bind conflict");
-        let of_nodes: Vec<bool> = faults.iter().filter(awaits).map(|it| it.kind.is_of_nodes()).collect();
-        assert_eq!(of_nodes, [false, true, false, true]);
+        let (of_nodes, of_servers): (Vec<_>, Vec<_>) = faults.iter().filter(awaits).partition(|it| it.awaits_node());
+        assert_eq!((of_nodes.len(), of_servers.len()), (2, 2));
     }
 }

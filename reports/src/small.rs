@@ -22,6 +22,12 @@ impl SmallCases {
     pub fn sentence(&self) -> Option<String> {
         let missed = Vec::from_iter(self.occurred.iter().filter(|(_, it)| !**it).map(|(case, _)| case.as_str()));
         let (tried, all) = (self.occurred.len(), self.cases.values().sum::<u64>());
+        if let (1, Some((case, has_occurred))) = (tried, self.occurred.first_key_value()) {
+            return Some(format!(
+                "This small trial is {case}{}.",
+                if *has_occurred { "" } else { ", which never occurred" }
+            ));
+        }
         let mut text = format!("Small trials tried {tried} of {all} cases");
         if !missed.is_empty() {
             let named = missed[..missed.len().min(NAMED_CASES)].join("; ");

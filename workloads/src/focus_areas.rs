@@ -39,7 +39,7 @@ impl FocusArea {
             .any(|focus_area| focus_area.always.contains(&workload) || focus_area.often.contains(&workload))
     }
 
-    /// Returns the other workloads of the focus areas that have this one, each once. An idle cluster would slow it down.
+    /// Returns the other workloads of the focus areas that have this one. An idle cluster would only slow it down.
     pub fn companions(workload: UserWorkload) -> Vec<UserWorkload> {
         let areas = FOCUS_AREAS.iter().map(|it| [it.always, it.often].concat());
         let all = areas.filter(|it| it.contains(&workload)).flatten();

@@ -28,14 +28,17 @@ pub struct Bisection<'a> {
 }
 
 impl<'a> Bisection<'a> {
+    /// Begins with a case that has failed with these suspects.
     pub fn new(case: &Case, period: Option<u64>, suspects: Vec<(&'a Patch, f64)>) -> Self {
         Self { case: case.clone(), period, suspects, held: Vec::new() }
     }
 
+    /// Returns the bugs that may have caused the last failure.
     pub fn suspects(&self) -> impl Iterator<Item = &'a Patch> {
         self.suspects.iter().map(|(bug, _)| *bug)
     }
 
+    /// Drops the suspects that are no longer searched for.
     pub fn retain(&mut self, is_left: impl Fn(&Patch) -> bool) {
         self.suspects.retain(|(bug, _)| is_left(bug));
     }

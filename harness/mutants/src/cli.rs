@@ -67,7 +67,7 @@ impl Method {
             Self::Rest => ("rest", 0.03, 5.0),
             Self::Disturbance => ("disturbance", 0.02, 5.0),
             Self::Store => ("store", 0.03, 5.0),
-            Self::Small => ("small", 0.62, 15.0),
+            Self::Small => ("small", 0.62, 12.0),
             Self::BadWeek => ("bad-week", 0.01, 20.0),
             Self::LastingFaults => ("lasting-faults", 0.09, 20.0),
             Self::FailingCalls => ("failing-calls", 0.03, 20.0),

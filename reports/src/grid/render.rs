@@ -80,7 +80,7 @@ impl Grid {
                 h2 { (self.digest()) }
                 div.grid.wide {
                     @for (part, roles) in PARTS {
-                        @for rows in rows(roles).chunks(MAX_ROWS) { (self.table(part, roles, rows)) }
+                        @for rows in tables(roles) { (self.table(part, roles, &rows)) }
                     }
                 }
                 p.note { (LEGEND) " Select a case for its seed." }
@@ -114,6 +114,13 @@ impl Grid {
 
 fn rows(roles: &[Role]) -> Vec<&'static Row> {
     ROWS.iter().filter(|row| row.roles.iter().any(|role| roles.contains(role))).collect()
+}
+
+/// Splits the rows of a part into tables. Rows with the same columns stand together, so that the tables stay narrow.
+fn tables(roles: &[Role]) -> Vec<Vec<&'static Row>> {
+    let (narrow, mut wide): (Vec<_>, Vec<_>) = rows(roles).into_iter().partition(|row| row.roles == [Role::AllServers]);
+    wide.sort_by_key(|row| row.roles.contains(&Role::AllServers));
+    wide.chunks(MAX_ROWS).chain(narrow.chunks(MAX_ROWS)).map(<[_]>::to_vec).collect()
 }
 
 fn name(case: MatrixCase) -> String {

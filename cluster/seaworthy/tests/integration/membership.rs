@@ -77,6 +77,8 @@ fn every_server_is_replaced_under_load_and_nothing_acknowledged_is_lost() {
         assert!(cluster.names(name, "load").is_superset(&written.names), "{name} has lost writes");
     }
 
+    // Three leaders have gone within seconds, and `status` may say so for a while.
+    until("no alarm is left", || cluster.run("status --data-dir s1").code == 0);
     let status: ClusterStatus = serde_json::from_str(&cluster.ok("status -o json --kubeconfig s2/kubeconfig")).unwrap();
     assert_eq!((status.cluster_id, status.leader.is_some()), (id, true));
     let table = cluster.ok("status --data-dir s1");

@@ -4,7 +4,7 @@ use anstream::println;
 use anyhow::Context;
 use campaign::{Exit, Workers, cargo};
 use clap::Args;
-use record::{Case, Observation, UserWorkload, WatchEvent};
+use record::{Case, Config, Observation, UserWorkload, WatchEvent};
 use serde::{Deserialize, Serialize};
 use simulated::small::{self, Cases};
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,9 +78,10 @@ impl campaign::Job for Job {
 /// Fails outside of a checkout, or if a worker dies.
 pub fn survey(&Survey { trials, jobs }: &Survey) -> anyhow::Result<Exit> {
     let (directory, workers) = (cargo::root()?.join(TABLES), Workers::new(jobs));
-    let uses = uses(workers)?;
+    let config = simulated::scenario(small::SCENARIO).context("it is built in")?;
+    let uses = uses(&config, workers)?;
     campaign::write_file(&directory.join("uses.tsv"), &uses)?;
-    let (cases, config) = (Cases::new(&uses, ""), simulated::scenario(small::SCENARIO).context("it is built in")?);
+    let cases = Cases::new(&uses, "");
     let drawn = (1..=trials).map(|seed| (cases.draw(config.clone(), seed), seed));
     let drawn = Vec::from_iter(drawn.map(|((config, schedule), seed)| Case::of(config, seed, schedule)));
     let pairs = Vec::from_iter(drawn.iter().filter_map(|it| Some(it.config.small.clone()?.case)));
@@ -96,12 +97,14 @@ fn observe(workers: Workers, cases: Vec<Case>) -> anyhow::Result<Vec<Observed>> 
 }
 
 /// Returns the table of the resources that each workload writes.
-fn uses(workers: Workers) -> anyhow::Result<String> {
+fn uses(config: &Config, workers: Workers) -> anyhow::Result<String> {
     let is_of_cluster =
         |it: &UserWorkload| !it.is_of_store() && !matches!(it, UserWorkload::Cloud | UserWorkload::Etcd);
     let workloads = Vec::from_iter(UserWorkload::ALL.iter().copied().filter(is_of_cluster));
     let all = [None].into_iter().chain(workloads.iter().copied().map(Some));
-    let cases = all.flat_map(|it| (1..=CALM_SEEDS).map(move |seed| Case::of(small::calm(it), seed, <_>::default())));
+    let cases = all.flat_map(|it| {
+        (1..=CALM_SEEDS).map(move |seed| Case::of(small::calm(config.clone(), it), seed, <_>::default()))
+    });
     let observed = observe(workers, cases.collect())?;
     let (idle, busy) = observed.split_at(CALM_SEEDS as usize);
     let row = |(workload, trials): (&UserWorkload, &[Observed])| {

@@ -312,3 +312,19 @@ fn every_outage_is_built_in_and_can_be_read() {
         assert!(ended.err.contains("turmoil supports only the store"), "{name}: {ended:?}");
     }
 }
+
+#[test]
+fn small_trials_drop_the_limits_of_a_file_but_fail_an_application_that_does_not_recover() {
+    let folder = folder("small");
+    let run = |steps: &str| {
+        let expect = "expect = [{ workload = 'web', min_ready = 2 }]\n[faults]\nkinds = ['container-crash']";
+        fs::write(folder.0.join("app.toml"), format!("{HEAD}steps = [{steps}]\n{expect}")).unwrap();
+        folder.run(&["run", "--scenario", "small:app.toml", "--seed", "1"])
+    };
+    let ended = run("{ at = '1s', fault = 'node-lost', target = 'nodes' }");
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    assert!(ended.out.contains("This small trial is app.toml under lasting container-crash."), "{ended:?}");
+    let ended = run("{ at = '1s', patch = 'deployment/web', with.spec.template.spec.nodeSelector.disk = 'none' }");
+    assert_eq!(ended.code, Some(11), "{ended:?}");
+    assert!(ended.out.contains("replay --seed 1 --scenario small:app.toml"), "{ended:?}");
+}

@@ -63,8 +63,9 @@ mod view;
 mod writes;
 
 use faults::matrix::{self, MatrixCase};
-use faults::{Hosts, Kind, Ns, Schedule, Swarm, calls};
+use faults::{Kind, Ns, Schedule, Swarm, calls};
 use record::{Backend, Case, Cluster, Config, FaultRules, Record, Repetition, Size, TrialKind};
+use settings::LOADED_CASE;
 use stage::{administrator, cloud};
 use std::collections::BTreeSet;
 use workloads::focus_areas::FocusArea;
@@ -72,6 +73,7 @@ use workloads::focus_areas::FocusArea;
 pub use application::{Application, ClientHosts, Disruption};
 pub use linked::{Linked, link, linked, needs_linked};
 pub use simulator::{DiskLies, EPOCH_NS, TaskCost};
+pub use stage::hosts;
 pub use suite::Suite;
 pub use trial::{Cost, Outcome, Reordering, SECOND, Trial, empty_record};
 
@@ -265,13 +267,6 @@ fn with_long_fault(mut schedule: Schedule, config: &Config, seed: u64) -> Schedu
 /// Share of the trials without a failover in which one fault lasts minutes, in thousandths. They take twice as long.
 const LONG_FAULT_PERMILLE: u32 = 300;
 
-/// Returns the numbers of hosts that faults can target.
-pub fn hosts(config: &Config) -> Hosts {
-    let (nodes, zones) = config.cluster.as_ref().map_or((0, 0), |cluster| (cluster.nodes, cluster.zones));
-    let nodes = if config.kind() == TrialKind::Cloud { nodes.min(cloud::TARGETED_NODES) } else { nodes };
-    Hosts { members: config.members, client_hosts: config.client_hosts, nodes, zones }
-}
-
 /// Returns the default swarm, from which faults are generated unless a scenario has its own.
 pub fn swarm(config: &Config) -> Swarm {
     if !config.kind().has_cluster() {
@@ -420,9 +415,6 @@ fn lasting_faults(store: Config) -> Config {
         ..squall
     }
 }
-
-/// The size of a case with load. Simulating a busy server at full speed would take several real cores.
-const LOADED_CASE: Size = Size { objects: 40, object_bytes: 6_000, cpu_slowdown: 100, ..Size::USUAL };
 
 /// Returns a trial that runs conformance tests: this many, or all if it is 0.
 fn suite(store: Config, tests: u32) -> Config {

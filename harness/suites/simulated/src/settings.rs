@@ -38,6 +38,9 @@ const EVENT_TTL: Duration = Duration::from_secs(60);
 /// A tenth of the default, so that a flood or a leaderless store uses up the limit for some classes of requests.
 const MAX_REQUESTS_IN_FLIGHT: usize = 60;
 
+/// The size of a case with load. Simulating a busy server at full speed would take several real cores.
+pub(crate) const LOADED_CASE: Size = Size { objects: 40, object_bytes: 6_000, cpu_slowdown: 100, ..Size::USUAL };
+
 /// Maximum number of pods in a trial with extreme tunables. Tiny batch sizes would overload larger clusters.
 const MAX_PODS_WITH_KNOBS: u32 = 100;
 

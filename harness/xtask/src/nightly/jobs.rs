@@ -64,7 +64,8 @@ pub const JOBS: &[Job] = &[
       --retry "$JOBS/build/failing.toml" ${baseline:+--baseline "$baseline"}"#,
             r#"parts=$(find workloads/scenarios -name '*.toml' ! -name thousand-nodes.toml |
       grep -v /regressions/ | sort | paste -sd,)
-    "$JOBS/build/seatrial" nightly --minutes {{20|1}} --seed "$SEED" --shard "$SHARD" --out "$OUT/parts" --scenario "$parts""#,
+    "$JOBS/build/seatrial" nightly --minutes {{20|1}} --seed "$SEED" --shard "$SHARD" --out "$OUT/parts" \
+      --small 0 --scenario "$parts""#,
         ],
         ..PLAIN
     },

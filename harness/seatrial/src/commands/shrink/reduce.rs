@@ -325,7 +325,7 @@ mod tests {
     use record::CASE_FORMAT;
 
     fn fault(id: u32, kind: Kind) -> Fault {
-        let what = FaultAction::Kill { target: Target::Member(id) };
+        let what = FaultAction::Kill { target: Target::Member(id % 3) };
         Fault { id, kind, when: Trigger::At(u64::from(id) * SECOND_NS), for_ns: 8 * SECOND_NS, what }
     }
 
@@ -421,6 +421,17 @@ mod tests {
         assert_eq!((cluster.nodes, cluster.apps, cluster.pods, cluster.calls_per_s), (2, 1, 1, 1));
         assert_eq!(best.config.faults_ns, 19 * SECOND_NS, "the last fault begins at 17 s and lasts for one");
         assert_eq!(best.config.calm_ns, SECOND_NS);
+    }
+
+    #[test]
+    fn hosts_and_workloads_go_before_single_faults() {
+        let mut whole = case();
+        whole.config.workloads = Some([UserWorkload::Disks, UserWorkload::Quotas].into());
+        let when = |case: &Case| case.config.workloads.as_ref().is_some_and(|it| it.contains(&UserWorkload::Quotas));
+        let best = reduce(whole, None, &mut Fails { when, tried: 0, most: 7, kept: vec![] }).0;
+        assert_eq!((best.config.members, simulated::hosts(&best.config).nodes), (1, 1));
+        assert_eq!(best.config.workloads, Some([UserWorkload::Quotas].into()));
+        assert_eq!(ids(&best), [0, 3, 6, 9, 12, 15, 18, 21], "those of the server that is left");
     }
 
     #[test]

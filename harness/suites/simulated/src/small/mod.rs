@@ -11,6 +11,7 @@
 
 mod subject;
 
+use crate::stage::hosts;
 use crate::trial::SECOND;
 use faults::aimed::{Aim, Attack, Company, Uses};
 use faults::{Kind, Ns, Schedule};
@@ -21,6 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::LazyLock;
 use subject::Subject;
+
+pub use subject::calm;
 
 /// Name of the scenario whose seeds are the cases.
 pub const SCENARIO: &str = "small";
@@ -74,12 +77,6 @@ pub fn period(config: &Config) -> u64 {
 /// Returns the configuration and the faults of a seed.
 pub(crate) fn draw(config: Config, seed: u64) -> (Config, Schedule) {
     if config.application.is_some() { draw_for_application(config, seed) } else { CASES.draw(config, seed) }
-}
-
-/// Returns a trial without faults of one workload, or of none.
-pub fn calm(workload: Option<UserWorkload>) -> Config {
-    let config = crate::scenario(SCENARIO).expect("it is built in");
-    subject::calm(config, workload)
 }
 
 /// All cases of [`SCENARIO`].
@@ -154,7 +151,7 @@ impl Cases {
             mark: mark.cloned(),
             is_timed: matches!(company, Company::None),
         });
-        let aim = Aim { uses: &uses, hosts: crate::hosts(&config), faults_ns: config.faults_ns, seed };
+        let aim = Aim { uses: &uses, hosts: hosts(&config), faults_ns: config.faults_ns, seed };
         (config, aim.schedule(*attack, company))
     }
 }
@@ -194,7 +191,7 @@ fn draw_for_application(mut config: Config, seed: u64) -> (Config, Schedule) {
         kind: Some(attack.kind),
         ..Small::default()
     });
-    let aim = Aim { uses: &uses, hosts: crate::hosts(&config), faults_ns, seed };
+    let aim = Aim { uses: &uses, hosts: hosts(&config), faults_ns, seed };
     let mut schedule = aim.schedule(attack, Company::OneOf(&attacks));
     schedule.faults.iter_mut().for_each(|fault| fault.postpone(from_ns));
     (config, schedule)

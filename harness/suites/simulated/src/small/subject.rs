@@ -1,8 +1,9 @@
 //! What a small trial tests, and the least cluster that this needs.
 
+use crate::external;
+use crate::settings::LOADED_CASE;
 use crate::stage::cloud;
 use crate::trial::SECOND;
-use crate::{LOADED_CASE, external};
 use faults::aimed::{Attack, Uses};
 use faults::{Kind, Ns};
 use record::UserWorkload::{self, *};
@@ -139,8 +140,8 @@ pub(super) fn least_cluster(store: Config) -> Config {
     }
 }
 
-/// Returns a trial without faults that has enough nodes for any workload.
-pub(super) fn calm(config: Config, workload: Option<UserWorkload>) -> Config {
+/// Turns the scenario into a trial without faults of one workload, or of none. It has enough nodes for any workload.
+pub fn calm(config: Config, workload: Option<UserWorkload>) -> Config {
     let mut config = with_workloads(Config { faults: false, faults_ns: 90 * SECOND, ..config }, workload);
     config.cluster.iter_mut().for_each(|cluster| (cluster.nodes, cluster.zones) = (3, 2));
     config.small.iter_mut().for_each(|small| small.case = "calm".to_owned());
@@ -171,12 +172,10 @@ fn probed(config: Config, attack: Attack) -> Config {
 }
 
 fn store(config: Config, workload: UserWorkload, random: &mut Random) -> Config {
-    let usual = crate::scenario("store").expect("it is built in");
     let members = one_of(random, &[2, 3, 3, 3, 3, 4, 5, 5]);
     let of_store = UserWorkload::ALL.iter().copied().filter(|it| it.is_of_store());
     let workloads = Some(of_store.filter(|it| random.chance(400) || *it == workload).collect());
-    let Config { client_hosts, calm_ns, rate, keys, .. } = usual;
-    Config { members, client_hosts, calm_ns, rate, keys, workloads, cluster: None, ..config }
+    Config { members, client_hosts: 2, calm_ns: 30 * SECOND, rate: 30, keys: 40, workloads, cluster: None, ..config }
 }
 
 fn one_of<T: Copy>(random: &mut Random, all: &[T]) -> T {

@@ -55,6 +55,8 @@ use workloads::cluster::{ADMINISTRATOR, Phases};
 use workloads::store::member_number;
 use workloads::{RecordedHistory, Recorder, RecorderEvent};
 
+pub use nodes::hosts;
+
 /// Runs a trial in `world`. Returns the archived observations separately from the record.
 pub(crate) async fn run(world: World, trial: Trial, foreign: Vec<Files>) -> (Outcome, Archives) {
     if crate::settings::draws_knobs(&trial) {

@@ -14,11 +14,11 @@ use crate::files::Files;
 use crate::kernels;
 use crate::local_volumes::LocalVolumes;
 use crate::routes::{self, RouteSamples};
-use crate::stage::cloud::Cloud;
+use crate::stage::cloud::{Cloud, TARGETED_NODES};
 use crate::stage::{Process, Stage};
 use crate::suite;
 use crate::trial::Trial;
-use faults::{ContainerFault, Kind, Ns};
+use faults::{ContainerFault, Hosts, Kind, Ns};
 use hollow::{Fault, HollowFaults, RuntimeTrouble, StandardPrograms};
 use mark::sometimes;
 use proxy::ProxyView;
@@ -191,6 +191,13 @@ impl Nodes {
     pub(crate) fn count(&self) -> u32 {
         u32::try_from(self.ids.len()).expect("a trial has fewer hosts than 32 bits hold")
     }
+}
+
+/// Returns the numbers of hosts that faults can target.
+pub fn hosts(config: &Config) -> Hosts {
+    let (nodes, zones) = config.cluster.as_ref().map_or((0, 0), |cluster| (cluster.nodes, cluster.zones));
+    let nodes = if config.kind() == TrialKind::Cloud { nodes.min(TARGETED_NODES) } else { nodes };
+    Hosts { members: config.members, client_hosts: config.client_hosts, nodes, zones }
 }
 
 fn faults_of_a_node() -> HollowFaults {
