@@ -100,7 +100,7 @@ impl Mounter {
         let ledger = Persisted::<Ledger>::open(data_dir, FILE).await?;
         ledger.change(|ledger| *ledger = std::mem::take(ledger).after_restart(&rt::boot_id()));
         Ok(Some(Arc::new(Self {
-            refreshes: client.failures().attempts("refresh the volume").with_expiry(2 * refresh::REFRESH_INTERVAL),
+            refreshes: client.failures().attempts("refresh the volume"),
             client,
             recorder,
             node: node.to_owned(),

@@ -12,11 +12,14 @@ use api::object::seconds;
 use api::{ObjectExt, Quantity, Timestamp, volume};
 use client::Following;
 use rt::time::{Instant, timeout};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Time between two rounds.
-pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// The same after a failure. The node reports that as a problem until a round succeeds.
+const RETRY_INTERVAL: Duration = Duration::from_secs(20);
 /// The resource that claims ask for.
 const STORAGE: &str = "storage";
 /// States of a claim's expansion (KEP-1790).
@@ -36,29 +39,40 @@ impl Mounter {
         let mut changes = following.subscribe_to(&[Pod::resource()]);
         let mut next = Instant::now() + REFRESH_INTERVAL;
         loop {
-            let pods: Vec<Arc<Pod>> = match timeout(next - Instant::now(), changes.next()).await {
-                Ok(changes) => {
-                    let pairs = changes.iter().filter_map(|change| change.old::<Pod>().zip(change.new::<Pod>()));
-                    pairs.filter(|(old, new)| old.annotations() != new.annotations()).map(|(_, new)| new).collect()
-                }
-                Err(_) => {
-                    next = Instant::now() + REFRESH_INTERVAL;
-                    following.caches().all::<Pod>().cloned().collect()
-                }
-            };
-            for pod in &pods {
-                for volume in used(pod) {
-                    self.refresh_volume(pod, volume, true).await;
-                }
+            if let Ok(changes) = timeout(next - Instant::now(), changes.next()).await {
+                let pairs = changes.iter().filter_map(|change| change.old::<Pod>().zip(change.new::<Pod>()));
+                let annotated = pairs.filter(|(old, new)| old.annotations() != new.annotations()).map(|(_, new)| new);
+                self.refresh_pods(annotated.collect()).await;
+                continue;
             }
+            let (began, pods) = (Instant::now(), following.caches().all::<Pod>().cloned().collect());
+            let errors = self.refresh_pods(pods).await;
+            // This also ends the failures of volumes that are no longer mounted.
+            self.refreshes.record_all(&errors);
+            next = if errors.is_empty() { began + REFRESH_INTERVAL } else { Instant::now() + RETRY_INTERVAL };
         }
     }
 
-    /// Expands a volume if it is mounted and its claim waits for that. Failures are retried in the next round.
-    pub(super) async fn refresh_volume(&self, pod: &Pod, volume: &Volume, may_republish: bool) {
-        if self.path(pod, &volume.name).is_none() {
-            return;
+    /// Returns the error of each volume that has failed.
+    async fn refresh_pods(&self, pods: Vec<Arc<Pod>>) -> BTreeMap<String, String> {
+        let mut errors = BTreeMap::new();
+        for pod in &pods {
+            for volume in used(pod) {
+                errors.extend(self.refresh_volume(pod, volume, true).await);
+            }
         }
+        errors
+    }
+
+    /// Expands a volume if it is mounted and its claim waits for that. If that fails, returns its subject and
+    /// the error, and the next round retries it.
+    pub(super) async fn refresh_volume(
+        &self,
+        pod: &Pod,
+        volume: &Volume,
+        may_republish: bool,
+    ) -> Option<(String, String)> {
+        self.path(pod, &volume.name)?;
         let refreshed = async {
             let claimed = self.claimed(pod, volume).await?;
             let request = self.request(pod, volume, claimed.as_ref().map(|(_, bound)| bound)).await?;
@@ -74,7 +88,9 @@ impl Mounter {
             }
         };
         let subject = format!("{} of the pod {}/{}", volume.name, pod.namespace(), pod.name());
-        self.refreshes.record_for(&subject, refreshed.await.err());
+        let error = refreshed.await.err();
+        self.refreshes.record_for(&subject, error.as_ref());
+        Some((subject, error?))
     }
 
     /// Makes a call for a volume unless the pod has released it.
