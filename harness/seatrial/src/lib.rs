@@ -24,7 +24,7 @@
 //! | `merge`, `nightly`, `determinism`, `log`, `scripts` | in `commands`: campaigns and scripts |
 //! | `why`, `diff`, `shrink`, `replay` | in `commands`: investigating one trial |
 //! | `recovery`, `real` | in `commands`: real processes |
-//! | `bench`, `operator`, `drill`, `kinds`, `marks`, `build_hash` | in `commands`: the others |
+//! | `bench`, `operator`, `drill`, `kinds`, `marks`, `survey`, `build_hash` | in `commands`: the others |
 //! | `system` | a user's system under test |
 //! | `difference` | comparisons of logs |
 //!
