@@ -23,6 +23,8 @@ pub(crate) struct Observed {
     pub(crate) since: Duration,
     /// Hosts that are considered down. Their leases can be taken before they expire.
     pub(crate) gone_hosts: BTreeSet<String>,
+    /// True until this process's server is a member of the store.
+    pub(crate) is_joining: bool,
 }
 
 impl Observed {
@@ -66,6 +68,10 @@ pub(crate) fn decide(observed: &Observed, now: Duration, wall: Timestamp, config
         };
         return Action::Create(Lease { metadata, spec: Some(held(config, wall, wall, floor)) });
     };
+    // The store's leader may consider a host of this name gone, and would take the Lease away at once.
+    if observed.is_joining {
+        return Action::Wait(config.timing.duration);
+    }
     let spec = lease.spec.clone().unwrap_or_default();
     let holder = spec.holder_identity.as_deref().unwrap_or_default();
     let seconds = spec.lease_duration_seconds.and_then(|seconds| u64::try_from(seconds).ok());
@@ -227,7 +233,7 @@ mod tests {
     fn a_holder_whose_host_is_gone_is_not_waited_for() {
         let takes = |holder: &str| {
             let gone_hosts = ["s_1".to_owned()].into();
-            let observed = Observed { lease: Some(lease(holder, "7", 4)), since: s(0), gone_hosts };
+            let observed = Observed { lease: Some(lease(holder, "7", 4)), gone_hosts, ..Observed::default() };
             matches!(decide(&observed, s(0), Timestamp::UNIX_EPOCH, &config("me"), 0), Action::Take(_))
         };
         assert_eq!(["s_1_0a", "s_10_0a", "s_0a"].map(takes), [true, false, false]);
@@ -236,7 +242,7 @@ mod tests {
     #[test]
     fn a_restarted_server_waits_if_its_last_process_never_renewed_the_lease() {
         let decision = |lease| {
-            let observed = Observed { lease: Some(lease), since: s(0), gone_hosts: ["s1".to_owned()].into() };
+            let observed = Observed { lease: Some(lease), gone_hosts: ["s1".to_owned()].into(), ..Observed::default() };
             decide(&observed, s(1), Timestamp::UNIX_EPOCH, &config("s1_0b"), 0)
         };
         let taken = lease("s1_0a", "7", 4);

@@ -312,6 +312,7 @@ impl Elector {
             timing.duration += stretch;
             timing.renew_deadline += stretch;
             (self.config.timing, self.observed.gone_hosts) = (timing, silent_hosts);
+            self.observed.is_joining = self.seat.is_joining.get();
         }
     }
 

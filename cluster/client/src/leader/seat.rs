@@ -12,6 +12,9 @@ pub struct Seat {
     pub takeover: Live<Takeover>,
     pub placement: Live<Placement>,
     pub standing: Live<Standing>,
+    /// True until the server is a member of the store. Its end wakes no candidate: those of a new cluster would then
+    /// race, and the one beside the store's leader would always win.
+    pub is_joining: Live<bool>,
 }
 
 /// Information that lets a server's candidates take a Lease before it expires.

@@ -6,6 +6,7 @@ use rt::net::TcpListener;
 use seaworthy::{ClusterStatus, MemberList, MemberRole};
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
 const THREE: [&str; 3] = ["s1", "s2", "s3"];
 const TOKEN: &str = "--token-file server-token";
@@ -77,8 +78,6 @@ fn every_server_is_replaced_under_load_and_nothing_acknowledged_is_lost() {
         assert!(cluster.names(name, "load").is_superset(&written.names), "{name} has lost writes");
     }
 
-    // Three leaders have gone within seconds, and `status` may say so for a while.
-    until("no alarm is left", || cluster.run("status --data-dir s1").code == 0);
     let status: ClusterStatus = serde_json::from_str(&cluster.ok("status -o json --kubeconfig s2/kubeconfig")).unwrap();
     assert_eq!((status.cluster_id, status.leader.is_some()), (id, true));
     let table = cluster.ok("status --data-dir s1");
@@ -94,6 +93,28 @@ fn every_server_is_replaced_under_load_and_nothing_acknowledged_is_lost() {
     ] {
         let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
         assert!(value > Some(0), "{name} is {value:?}");
+    }
+}
+
+#[test]
+fn the_replacement_of_a_leader_takes_no_lease_that_it_would_lose() {
+    let mut cluster = Cluster::new("replace-leader");
+    cluster.found(&THREE, "");
+    for replaced in 1..=3 {
+        let status = || serde_json::from_str::<ClusterStatus>(&cluster.ok("status -o json --data-dir s1")).unwrap();
+        until("the controllers have a leader", || status().controllers.is_some());
+        let name = status().controllers.unwrap();
+        // Only a Lease that was renewed is taken back at once.
+        block_on(async { rt::time::sleep(Duration::from_secs(5)).await });
+        cluster.wipe(&name);
+        cluster.server(&name, &THREE, TOKEN);
+        cluster.ready(&name);
+        until("it votes", || {
+            let members = members(&cluster, &name).members;
+            members.len() == 3 && members.iter().any(|it| it.id == 3 + replaced && it.role != MemberRole::Learner)
+        });
+        block_on(async { rt::time::sleep(Duration::from_secs(5)).await });
+        assert!(!cluster.log(&name).contains("lost the leader lease"), "{}", cluster.log(&name));
     }
 }
 

@@ -195,18 +195,21 @@ impl Control {
         let servers = Servers::pinned_with(config.api_servers.clone(), &config.api.failures);
         let publishing = server_list::publish(store.clone(), &config, servers.clone());
         let takeover = rt::Live::default();
+        // With an external etcd, no server takes another for silent.
+        let is_joining = rt::Live::new(!store.is_etcd());
         let follower = failover::Follower {
             store: store.clone(),
             nodes: config.controllers.nodes.clone(),
             tolerations: config.api.default_tolerations.clone(),
             takeover: takeover.clone(),
+            is_joining: is_joining.clone(),
             reload: config.reload.clone(),
         };
         let following = rt::task::spawn("failover", follower.follow(config.failover.as_ref())).abort_on_drop();
         let storing = config.failover.clone().map(|wanted| failover::store(store.clone(), wanted));
         let storing = storing.map(|storing| rt::task::spawn("failover-store", storing).abort_on_drop());
         let [controlling, scheduling] = [CONTROLLERS, SCHEDULER].map(|name| {
-            let seat = Seat { takeover: takeover.clone(), ..Seat::default() };
+            let seat = Seat { takeover: takeover.clone(), is_joining: is_joining.clone(), ..Seat::default() };
             Component { name, host: config.name.clone(), seat, election: Watchdog::default() }
         });
         let fenced_lease = |it: &Component| LeaseConfig { seat: Some(it.seat.clone()), ..config.lease(it.name) };

@@ -190,6 +190,7 @@ pub(crate) struct Follower {
     pub(crate) nodes: Live<nodelifecycle::Config>,
     pub(crate) tolerations: Live<DefaultTolerations>,
     pub(crate) takeover: Live<Takeover>,
+    pub(crate) is_joining: Live<bool>,
     /// Restarts the controllers, whose timers depend on `nodes`.
     pub(crate) reload: Live<()>,
 }
@@ -221,6 +222,9 @@ impl Follower {
                 }
                 Err(error) => tracing::warn!(error, "cannot use the cluster's failover settings; upgrade this server"),
             }
+        }
+        if self.is_joining.get() && self.store.member() != 0 {
+            self.is_joining.set(false);
         }
         let before = self.takeover.get();
         let stretch = Duration::from_secs(self.store.delays().stretch.as_secs());

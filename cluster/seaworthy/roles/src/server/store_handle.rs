@@ -83,8 +83,10 @@ impl StoreHandle {
     /// Returns the names of the servers that have stopped responding, if this one leads the store. Empty on etcd.
     pub(crate) fn silent_servers(&self) -> BTreeSet<String> {
         let Self::Embedded(local) = self else { return BTreeSet::new() };
-        let name = |id| Some(local.roster().members.get(&id)?.address.name.clone());
-        local.silent_members().into_iter().filter_map(name).collect()
+        let (roster, silent) = (local.roster(), local.silent_members());
+        let names = silent.iter().filter_map(|id| Some(&roster.members.get(id)?.address.name));
+        // A replacement has the name of the silent member that it replaces.
+        names.filter(|name| roster.named(name).all(|(id, _)| silent.contains(&id))).cloned().collect()
     }
 
     /// Returns what an embedded member has measured.
