@@ -5,6 +5,7 @@ mod aws;
 mod benchmark;
 mod ci;
 mod compare;
+mod coverage;
 mod dist;
 mod first_boot;
 mod guest;
@@ -53,6 +54,8 @@ enum Task {
     /// Measure the speed and memory of Seaworthy beside real Kubernetes
     #[command(after_help = benchmark::HELP, override_usage = "cargo benchmark [OPTIONS] [STEP]...")]
     Benchmark(benchmark::Arguments),
+    /// Measure the share of the product's lines that a nightly run executes
+    Coverage(coverage::Options),
     /// Build a release archive: a static binary, systemd units, manual pages and shell completions
     #[command(after_help = "Example:\n  cargo run -p xtask -- dist    # target/dist/seaworthy-VERSION-ARCH.tar.gz")]
     Dist {
@@ -127,6 +130,7 @@ fn main() -> ExitCode {
         Task::Nightly(arguments) => nightly::run(&arguments),
         Task::Compare(arguments) => return compare::run(&arguments),
         Task::Benchmark(arguments) => return benchmark::run(&arguments),
+        Task::Coverage(options) => root().and_then(|root| coverage::measure(&root, options)),
         Task::Dist { program: None } => root().and_then(|root| dist::make(&root, false)).map(|_| true),
         Task::Dist { program: Some(program) } => {
             root().and_then(|root| dist::archive(&root, &program, None, &root.join("target/dist"), true)).map(|_| true)

@@ -95,6 +95,14 @@ pub const JOBS: &[Job] = &[
         ..PLAIN
     },
     Job {
+        name: "coverage",
+        about: "Measures the share of the product's lines that a nightly run executes",
+        prepare: &["rustup component add llvm-tools"],
+        steps: &[r#"cargo xtask coverage --minutes "${MINUTES:-{{90|1}}}" --seed "$SEED" --out "$OUT"{{| --quickly}} |
+      tee -a "$SUMMARY""#],
+        ..PLAIN
+    },
+    Job {
         name: "properties",
         about: "Runs the tests with a fresh seed for properties",
         steps: &[r#"PROPTEST_RNG_SEED="$SEED" EXTREMES_ROUNDS=100 cargo test --no-fail-fast{{| -p dns}}"#],
