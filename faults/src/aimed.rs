@@ -29,7 +29,7 @@ const DEPOSING_NS: Ns = 18 * SECOND;
 /// Time by which a process has passed the marks of its start.
 const STARTED_NS: Ns = 5 * SECOND;
 
-/// What the workloads of a trial use.
+/// The resources and pods that the workloads of a trial use.
 #[derive(Clone, Debug, Default)]
 pub struct Uses {
     /// The plural names of the resources that they write, or make controllers write.
@@ -232,12 +232,8 @@ impl Draw {
 
     /// Returns one injection of the current kind, as a swarm has it.
     fn injection(&mut self) -> Vec<Fault> {
-        // A second upgrade would be a downgrade.
-        let is_repeated = self.kind == Kind::RollingUpgrade && !self.faults.is_empty();
         let before = self.faults.len();
-        if !is_repeated {
-            (self.kind.row().draw)(self);
-        }
+        (self.kind.row().draw)(self);
         self.faults[before..].to_vec()
     }
 

@@ -169,7 +169,10 @@ impl<E> Injector<E> {
         if self.waiting.is_empty() {
             return false;
         }
-        let seen = self.marks.entry(text.to_owned()).or_default();
+        let seen = match self.marks.get_mut(text) {
+            Some(seen) => seen,
+            None => self.marks.entry(text.to_owned()).or_default(),
+        };
         *seen = seen.saturating_add(1);
         // One rare mark starts one fault, so that the others wait for the next.
         let mut is_rare = *seen <= RARE_BELOW;

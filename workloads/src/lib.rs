@@ -10,7 +10,7 @@
 
 pub mod cluster;
 pub mod focus_areas;
-mod random;
+pub mod random;
 mod recorder;
 pub mod selection;
 pub mod store;

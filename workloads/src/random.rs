@@ -7,6 +7,11 @@ pub fn stream(seed: u64, name: &str, number: u32) -> Random {
     Random::from_seed(rt::hash::seed(&[&seed.to_le_bytes(), name.as_bytes(), &number.to_le_bytes()].concat()))
 }
 
+/// Picks one element of `all`, which must not be empty.
+pub fn one_of<T: Copy>(random: &mut Random, all: &[T]) -> T {
+    all[random.below(all.len() as u64) as usize]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -84,6 +84,14 @@ pub enum Exchanged {
         /// The `resourceVersion` that the object must have, or `None` for any version.
         revision: Option<i64>,
     },
+    /// A user compared an outcome with the objects that it follows from, after the faults.
+    Looked {
+        subject: String,
+        /// The node that it depends on, besides the servers.
+        node: Option<u32>,
+        /// The difference, if there is one.
+        wrong: Option<String>,
+    },
 }
 
 /// A write of [`CONTESTED_MAP`].

@@ -71,8 +71,8 @@ pub use scenario::{
     check_marks, example_step, parse_scenario, parse_toml_without, read_scenario, step_of, written_step,
 };
 pub use user_workload::{
-    ASSORTED, AdmissionRule, ENFORCE_LABEL, EXCLUSIVE_CLAIM, FILLER, GUARDED, Odds, SITE, USER_WORKLOADS, UserWorkload,
-    WorkloadRow,
+    ASSORTED, AdmissionRule, ENFORCE_LABEL, EXCLUSIVE_CLAIM, EXPIRING_TOKENS, FILLER, GUARDED, Odds, SITE,
+    USER_WORKLOADS, UserWorkload, WorkloadRow,
 };
 pub use value::{Unpacker, Value, object_json, pack};
 pub use vantage::{Exemption, Vantage};

@@ -125,6 +125,19 @@ macro_rules! workload_table {
             /// Pods write to local volumes and disks. Users delete their claims, change the reclaim policy, rescue
             /// volumes that were to be deleted, and bind them to new claims, also while the node's agent is away.
             KeptVolumes "kept-volumes" Busy(250) => volumes::kept_volumes::start;
+            /// Services change their types and pods, and clients ask each node's cluster DNS for them, and for a name
+            /// whose own server is silent, fails, truncates or forges responses.
+            Names "names" Named => network::names::start;
+            /// Ingresses get limits, redirects and restrictions, and lose their backends, while clients upload.
+            IngressRules "ingress-rules" Named => network::ingress_rules::start;
+            /// Pods pull images with a Secret that is changed and deleted; others name images that cannot be had.
+            PrivateImages "private-images" Named => nodes::private_images::start;
+            /// Each node's agent is scraped with a service account's token, for paths that it may and may not read.
+            Scrapers "scrapers" Named => nodes::scrapers::start;
+            /// Bootstrap tokens expire or are deleted, and their signatures of `cluster-info` are forged or removed.
+            BootstrapTokens "bootstrap-tokens" Named => controllers::bootstrap_tokens::start;
+            /// The server of an APIService hangs, fails or returns invalid responses, and the APIService is replaced.
+            AggregatedApis "aggregated-apis" Named => apiserver::aggregated_apis::start;
         }
     };
 }
@@ -181,6 +194,9 @@ pub enum Odds {
 /// The namespace of [`UserWorkload::AssortedObjects`], and the prefix of the names of its ClusterRoles.
 pub const ASSORTED: &str = "assorted";
 
+/// The namespace and the start of the names of the Secrets of [`UserWorkload::BootstrapTokens`] that expire.
+pub const EXPIRING_TOKENS: &str = "kube-system/bootstrap-token-brief";
+
 /// The namespace of [`UserWorkload::Site`], and the name of each of its objects and containers.
 pub const SITE: &str = "site";
 
@@ -232,5 +248,10 @@ impl UserWorkload {
     /// Returns whether this behaviour applies to the store's own clients, and so needs no orchestrator.
     pub fn is_of_store(self) -> bool {
         matches!(self, Self::SharedLeases | Self::RepeatedWrites | Self::SharedConnections)
+    }
+
+    /// Returns whether it decides what the cluster is made of, so that it cannot be left out of a trial.
+    pub fn is_part_of_cluster(self) -> bool {
+        matches!(self, Self::Cloud | Self::Etcd)
     }
 }

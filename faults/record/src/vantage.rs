@@ -43,7 +43,7 @@ const EXEMPTIONS: &[(&[Guarantee], Exemption)] = {
             &[C26, C56, C62, C63, C64, C65, C108, C121, C125, C130],
             Unseen("needs the mounts, files or packet filters of nodes"),
         ),
-        (&[C43, C44, C46, C52, C115, C122, C123, C124], Unseen("needs the simulator's callers")),
+        (&[C43, C44, C46, C52, C115, C122, C123, C124, C131], Unseen("needs the simulator's callers")),
         (&[C68, C69, C106], Unseen("needs the exact times of containers")),
         (&[C109, C110, C111], Unseen("needs the exact times of faults, on a machine without other load")),
         (&[C112, C113, C114], NotPromised("it sets no bound while a server is faulty")),

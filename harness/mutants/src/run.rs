@@ -3,7 +3,7 @@
 use crate::case::Runner;
 use crate::mirror::Mirror;
 use crate::patch::Patch;
-use crate::score::{Row, SavedResults, SearchOutcome};
+use crate::score::{Row, SavedResults};
 use crate::search::{Event, Search};
 use crate::{Planted, RunSummary, SearchSetting, build, patch_hash, source_hash, switch};
 use anyhow::{Context, Result};
@@ -99,7 +99,7 @@ fn search(
     // Shrinking comes last, so that it takes nothing from the search's CPU time.
     for (row, trial) in finds.into_inner().unwrap_or_else(PoisonError::into_inner) {
         let record = directory.join(&row.name).join(format!("{trial}.json"));
-        if setting.shrink && row.found != SearchOutcome::No && record.is_file() {
+        if setting.shrink && record.is_file() {
             results()
                 .save(Row { shrunk_to: shrink(&program.path, &row, &record, campaign::jobs(setting.jobs))?, ..row })?;
         }

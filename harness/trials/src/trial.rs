@@ -145,9 +145,11 @@ fn scenario(name: &str) -> Result<Config, String> {
 
 /// Reads a scenario that is a user's file or a built-in one. Returns `None` for other names.
 fn of_file(name: &str) -> Option<Result<Config, ScenarioError>> {
-    if let Some(file) = name.strip_prefix(small::PREFIX) {
-        let why =
-            format!("{name} needs a scenario with `manifests`; to test Seaworthy itself, use {}", small::SCENARIO);
+    if let Some(file) = name.strip_prefix(small::PREFIX).filter(|_| small::workload_of(name).is_none()) {
+        let why = format!(
+            "{name} needs a scenario with `manifests`, or the name of a workload; to test all of Seaworthy, use {}",
+            small::SCENARIO
+        );
         let config = of_file(file).transpose().map(|config| config.and_then(small::of_application));
         return Some(config.and_then(|config| config.ok_or(ScenarioError::Application(why))));
     }

@@ -21,10 +21,11 @@ impl Summary {
         self.not_judged.extend(guarantees.iter().map(|guarantee| (*guarantee, why.to_owned())));
     }
 
-    /// Excludes the unexercised guarantees that need a sequence of faults which no seed is likely to draw.
+    /// Excludes the unexercised guarantees that need workloads or a sequence of faults which no seed is likely to draw.
     pub fn leave_out_unstaged(&mut self) {
         use Guarantee::{C121, C122, C123, C124, C125};
         self.leave_out_if_unexercised(&[C121, C122, C123, C124, C125], "these need the steps of the scenario bad-week");
+        self.leave_out_if_unexercised(&[Guarantee::C131], "only small trials have its workloads");
     }
 
     /// Excludes the unexercised failover guarantees that more trials would not test either: those with tight bounds,
@@ -93,9 +94,14 @@ impl Summary {
         self.applicable_guarantees().map(|g| g.id).filter(unexercised).collect()
     }
 
+    /// Returns the number of trials that cannot test every guarantee.
+    pub fn narrow(&self) -> u64 {
+        self.narrow_trials.max(self.grid.trials())
+    }
+
     /// Returns the guarantees that no trial exercised, if there were enough trials to demand all.
     pub(crate) fn demanded_but_unexercised(&self) -> Vec<Guarantee> {
-        let is_demanded = self.trials >= ALL_EXERCISED_FROM + self.narrow_trials.max(self.grid.trials());
+        let is_demanded = self.trials >= ALL_EXERCISED_FROM + self.narrow();
         if is_demanded { self.unexercised() } else { Vec::new() }
     }
 }

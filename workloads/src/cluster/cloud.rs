@@ -1,9 +1,10 @@
 //! Users of a cloud: pods that need more or fewer nodes, volumes that move and grow, and load balancers that change.
 
 use super::requests::ApiWrite;
-use super::routine::{NAMESPACE, Routine, change, create, delete, draining, one_of};
+use super::routine::{NAMESPACE, Routine, change, create, delete, draining};
 use super::tasks::Tasks;
 use super::volumes::claims::claim;
+use crate::random::one_of;
 use record::{ELASTIC_LABEL, FOREIGN_VOLUME};
 use rt::random::Random;
 use serde_json::{Value, json};

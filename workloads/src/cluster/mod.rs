@@ -23,6 +23,7 @@ mod grants;
 mod hoard;
 mod network;
 mod nodes;
+mod outcomes;
 mod plan;
 mod pod_specs;
 mod probes;
@@ -36,6 +37,7 @@ mod volumes;
 mod workloads;
 
 pub use grants::{ADMINISTRATOR, TENANTS, grant};
+pub use network::names::outside_name_server;
 pub use network::service_calls::{call, get};
 pub use nodes::changing_nodes::RestartAgent;
 pub use plan::{app_name, namespace_of};

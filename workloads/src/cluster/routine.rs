@@ -3,6 +3,7 @@
 use super::Setting;
 use super::requests::{ApiWrite, MISSING_IMAGE};
 use super::user::{pause_during_faults, perform, retry_write};
+use crate::random::one_of;
 use client::Client;
 use rt::random::Random;
 use serde_json::{Value, json};
@@ -79,10 +80,6 @@ pub(crate) fn change(resource: &str, name: &str, spec: &Value) -> ApiWrite {
 
 pub(crate) fn delete(resource: &str, name: &str, policy: &str) -> ApiWrite {
     ApiWrite::delete_object(resource, NAMESPACE, name, json!({"propagationPolicy": policy}))
-}
-
-pub(crate) fn one_of<T: Copy>(random: &mut Random, all: &[T]) -> T {
-    all[random.below(all.len() as u64) as usize]
 }
 
 pub(crate) const IMAGES: [&str; 3] = ["hollow/web:1", "hollow/web:2", "hollow/web:3"];

@@ -1,6 +1,7 @@
 //! Starts the tasks for a trial's user workloads, from the rows of [`record::workload_table`].
 
 use super::actor::Actor;
+use super::outcomes::{Look, keep_looking};
 use super::routine::{Routine, follow};
 use super::{Setting, apiserver, cloud, controllers, network, nodes, scheduling, volumes, workloads};
 use crate::random::stream;
@@ -65,6 +66,29 @@ impl Tasks {
             let routine = draw(&mut random);
             follow(setting, api, random, routine)
         });
+    }
+
+    /// Looks at a subject of each node once the faults have ended. `look` gets the node's name.
+    pub(crate) fn look_at_nodes<F: Future<Output = Look> + Send + 'static>(
+        &mut self,
+        subject: &'static str,
+        look: fn(Setting, Client, String) -> F,
+    ) {
+        for (node, name) in (0..).zip(self.setting.nodes.clone()) {
+            self.user(async move |setting, api| {
+                let look = || look(setting.clone(), api.clone(), name.clone());
+                keep_looking(&setting, &format!("{subject} on {name}"), Some(node), look).await;
+            });
+        }
+    }
+
+    /// Looks at a subject once the faults have ended.
+    pub(crate) fn look_at<F: Future<Output = Look> + Send + 'static>(
+        &mut self,
+        subject: &'static str,
+        look: impl Fn(Client) -> F + Send + Sync + 'static,
+    ) {
+        self.user(async move |setting, api| keep_looking(&setting, subject, None, || look(api.clone())).await);
     }
 
     /// Returns the random stream of the next task.

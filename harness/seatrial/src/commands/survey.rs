@@ -41,7 +41,7 @@ pub struct Survey {
 #[derive(Serialize, Deserialize)]
 pub struct Job(Case);
 
-/// What occurred in a trial.
+/// The writes and marks of a trial.
 #[derive(Serialize, Deserialize)]
 pub struct Observed {
     marks: BTreeSet<String>,
@@ -98,8 +98,7 @@ fn observe(workers: Workers, cases: Vec<Case>) -> anyhow::Result<Vec<Observed>> 
 
 /// Returns the table of the resources that each workload writes.
 fn uses(config: &Config, workers: Workers) -> anyhow::Result<String> {
-    let is_of_cluster =
-        |it: &UserWorkload| !it.is_of_store() && !matches!(it, UserWorkload::Cloud | UserWorkload::Etcd);
+    let is_of_cluster = |it: &UserWorkload| !it.is_of_store() && !it.is_part_of_cluster();
     let workloads = Vec::from_iter(UserWorkload::ALL.iter().copied().filter(is_of_cluster));
     let all = [None].into_iter().chain(workloads.iter().copied().map(Some));
     let cases = all.flat_map(|it| {

@@ -163,7 +163,10 @@ pub fn trial(config: Config, seed: u64) -> Trial {
         Some(small) if small.case.is_empty() => small::draw(config, seed),
         // The caller has the faults of a trial that was drawn before.
         Some(_) => (config, Schedule::default()),
-        None => (config.clone(), schedule(&config, seed)),
+        None => {
+            let schedule = schedule(&config, seed);
+            (config, schedule)
+        }
     };
     Trial {
         config,
@@ -352,7 +355,7 @@ pub fn scenario(name: &str) -> Option<Config> {
         "calm" => Some(Config { faults: false, ..store }),
         "deployments" => Some(deployments(store)),
         "squall" => Some(squall(store)),
-        small::SCENARIO => Some(small::scenario(store)),
+        _ if name == small::SCENARIO || small::workload_of(name).is_some() => Some(small::scenario(store)),
         "self-healing" => Some(of_file(name, include_str!("self-healing.toml"), store)),
         "bad-week" => Some(of_file(name, include_str!("bad-week.toml"), store)),
         matrix::SCENARIO | calls::SCENARIO => Some(lasting_faults(store)),

@@ -1,6 +1,7 @@
 //! Users who exercise the API server.
 
 pub(crate) mod admission_rules;
+pub(crate) mod aggregated_apis;
 pub(crate) mod changing_rights;
 pub(crate) mod competing_appliers;
 pub(crate) mod competing_scalers;

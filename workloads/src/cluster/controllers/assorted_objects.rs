@@ -2,8 +2,9 @@
 //! apply to all rows, so any two objects can be created and deleted in any order.
 
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::routine::{POLICIES, Routine, draining, one_of};
+use crate::cluster::routine::{POLICIES, Routine, draining};
 use crate::cluster::tasks::Tasks;
+use crate::random::one_of;
 use record::ASSORTED;
 use rt::random::Random;
 use serde_json::{Value, json};

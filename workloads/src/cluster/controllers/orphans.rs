@@ -1,8 +1,9 @@
 //! Pods that are orphaned and adopted.
 
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::routine::{IMAGES, NAMESPACE, Routine, create, delete, one_of, relabel_pod, with_image};
+use crate::cluster::routine::{IMAGES, NAMESPACE, Routine, create, delete, relabel_pod, with_image};
 use crate::cluster::tasks::Tasks;
+use crate::random::one_of;
 use rt::random::Random;
 use serde_json::json;
 

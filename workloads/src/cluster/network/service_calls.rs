@@ -7,13 +7,13 @@ use crate::random::stream;
 use api::core::v1::Service;
 use bytes::Bytes;
 use client::Client;
-use http_body_util::{BodyExt, Empty};
+use http_body_util::{BodyExt, Full};
 use record::{Call, Callee};
 use rt::net::TcpStream;
 use std::time::Duration;
 
 /// Timeout of a call, including the DNS lookup.
-const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Factor by which callers slow down after the faults end, so that most calls happen during faults.
 const CALM_SLOWDOWN: u64 = 5;
@@ -86,22 +86,28 @@ pub async fn call(address: &str, limit: Duration) -> Result<String, String> {
 
 /// Like [`call`], with another host name and path.
 pub async fn get(address: &str, host: &str, path: &str, limit: Duration) -> Result<String, String> {
-    let answer = rt::time::timeout(limit, send_request(address, host, path)).await;
-    answer.unwrap_or_else(|_| Err("no response in time".to_owned()))
+    let request = hyper::Request::get(path).header("host", host).body(Full::default());
+    let (status, body) = exchange(address, request.map_err(|error| error.to_string())?, limit).await?;
+    if !(200..300).contains(&status) {
+        return Err(format!("HTTP status {status}"));
+    }
+    let value: serde_json::Value = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
+    value["uid"].as_str().map(str::to_owned).ok_or_else(|| "the response names no pod".to_owned())
 }
 
-async fn send_request(address: &str, host: &str, path: &str) -> Result<String, String> {
+/// Sends a request on a new connection. Returns the status and the body of the response.
+pub(crate) async fn exchange(
+    address: &str,
+    request: hyper::Request<Full<Bytes>>,
+    limit: Duration,
+) -> Result<(u16, Bytes), String> {
     let failed = |error: &dyn std::fmt::Display| error.to_string();
-    let stream = TcpStream::connect(address).await.map_err(|error| failed(&error))?;
-    let (mut sender, _connection) = rt::http::handshake("call", stream).await.map_err(|error| failed(&error))?;
-    let request = hyper::Request::get(path).header("host", host).body(Empty::<Bytes>::new());
-    let response =
-        sender.send_request(request.map_err(|error| failed(&error))?).await.map_err(|error| failed(&error))?;
-    let status = response.status();
-    let body = response.into_body().collect().await.map_err(|error| failed(&error))?.to_bytes();
-    if !status.is_success() {
-        return Err(format!("HTTP status {}", status.as_u16()));
-    }
-    let value: serde_json::Value = serde_json::from_slice(&body).map_err(|error| failed(&error))?;
-    value["uid"].as_str().map(str::to_owned).ok_or_else(|| "the response names no pod".to_owned())
+    let exchanging = async {
+        let stream = TcpStream::connect(address).await.map_err(|error| failed(&error))?;
+        let (mut sender, _connection) = rt::http::handshake("call", stream).await.map_err(|error| failed(&error))?;
+        let response = sender.send_request(request).await.map_err(|error| failed(&error))?;
+        let status = response.status().as_u16();
+        Ok((status, response.into_body().collect().await.map_err(|error| failed(&error))?.to_bytes()))
+    };
+    rt::time::timeout(limit, exchanging).await.unwrap_or_else(|_| Err("no response in time".to_owned()))
 }

@@ -1,7 +1,8 @@
 //! A Service whose settings all keep changing, backed by pods that are created, deleted, terminated and relabelled.
 
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::routine::{NAMESPACE, Routine, change, create, create_pod, delete, draining, one_of, relabel_pod};
+use crate::cluster::routine::{NAMESPACE, Routine, change, create, create_pod, delete, draining, relabel_pod};
+use crate::random::one_of;
 use record::POD_PORT;
 use rt::random::Random;
 use serde_json::{Value, json};

@@ -2,7 +2,8 @@
 //! disagree.
 
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::routine::{NAMESPACE, Routine, create, delete, one_of};
+use crate::cluster::routine::{NAMESPACE, Routine, create, delete};
+use crate::random::one_of;
 use rt::random::Random;
 use serde_json::{Value, json};
 

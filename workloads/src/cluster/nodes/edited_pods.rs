@@ -1,9 +1,10 @@
 //! Pods that are edited while they run, pods that misbehave, and a Deployment that is recreated at each edit.
 
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::routine::{NAMESPACE, Routine, change, create, create_pod, draining, one_of};
+use crate::cluster::routine::{NAMESPACE, Routine, change, create, create_pod, draining};
 use crate::cluster::tasks::Tasks;
 use crate::cluster::volumes::claims;
+use crate::random::one_of;
 use rt::random::Random;
 use serde_json::{Value, json};
 

@@ -1,8 +1,9 @@
 //! Nodes that a provisioner registers for machines that never join, and later deletes. Pods wait for them meanwhile.
 
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::routine::{NAMESPACE, Routine, create_pod, draining, one_of};
+use crate::cluster::routine::{NAMESPACE, Routine, create_pod, draining};
 use crate::cluster::tasks::Tasks;
+use crate::random::one_of;
 use rt::random::Random;
 use serde_json::json;
 

@@ -2,8 +2,9 @@
 
 use crate::cluster::pod_specs::requirement;
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::routine::{NAMESPACE, Routine, change, create, create_pod, draining, one_of, relabel_pod};
+use crate::cluster::routine::{NAMESPACE, Routine, change, create, create_pod, draining, relabel_pod};
 use crate::cluster::tasks::Tasks;
+use crate::random::one_of;
 use rt::random::Random;
 use serde_json::{Value, json};
 

@@ -1,9 +1,10 @@
 //! Pods that compete for scarce resources: memory, disk space, an extended resource, and a claim for a single pod.
 
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::routine::{NAMESPACE, Routine, create, create_pod, delete, draining, one_of};
+use crate::cluster::routine::{NAMESPACE, Routine, create, create_pod, delete, draining};
 use crate::cluster::tasks::Tasks;
 use crate::cluster::volumes::claims;
+use crate::random::one_of;
 use record::{EXCLUSIVE_CLAIM, FILLER};
 use rt::random::Random;
 use serde_json::{Value, json};

@@ -2,8 +2,9 @@
 
 use crate::cluster::Setting;
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::routine::{NAMESPACE, Routine, create, create_pod, delete, draining, one_of};
+use crate::cluster::routine::{NAMESPACE, Routine, create, create_pod, delete, draining};
 use crate::cluster::user::{attempt_and_read, pause_during_faults, perform, retry_write};
+use crate::random::one_of;
 use crate::random::stream;
 use rt::random::Random;
 use serde_json::{Value, json};

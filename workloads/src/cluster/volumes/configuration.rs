@@ -1,8 +1,9 @@
 //! Pods that read ConfigMaps and a Secret, which are edited, deleted, and sometimes created after the pods.
 
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::routine::{NAMESPACE, Routine, create, delete, one_of};
+use crate::cluster::routine::{NAMESPACE, Routine, create, delete};
 use crate::cluster::tasks::Tasks;
+use crate::random::one_of;
 use record::{READER, SETTINGS_PREFIX, Source};
 use rt::random::Random;
 use serde_json::{Value, json};

@@ -1,8 +1,9 @@
 //! Jobs and a CronJob.
 
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::routine::{NAMESPACE, POLICIES, Routine, change, create, delete, one_of};
+use crate::cluster::routine::{NAMESPACE, POLICIES, Routine, change, create, delete};
 use crate::cluster::tasks::Tasks;
+use crate::random::one_of;
 use rt::random::Random;
 use serde_json::{Value, json};
 

@@ -1,8 +1,9 @@
 //! A DaemonSet that is updated, broken and moved between nodes.
 
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::routine::{IMAGES, POLICIES, Routine, change, create, delete, draw_image, one_of, with_image};
+use crate::cluster::routine::{IMAGES, POLICIES, Routine, change, create, delete, draw_image, with_image};
 use crate::cluster::tasks::Tasks;
+use crate::random::one_of;
 use rt::random::Random;
 use serde_json::json;
 

@@ -1,11 +1,10 @@
 //! StatefulSets with claims.
 
 use crate::cluster::requests::ApiWrite;
-use crate::cluster::routine::{
-    IMAGES, NAMESPACE, POLICIES, Routine, change, create, delete, draw_image, one_of, with_image,
-};
+use crate::cluster::routine::{IMAGES, NAMESPACE, POLICIES, Routine, change, create, delete, draw_image, with_image};
 use crate::cluster::tasks::Tasks;
 use crate::cluster::volumes::claims;
+use crate::random::one_of;
 use api::volume::local_path;
 use rt::random::Random;
 use serde_json::{Value, json};

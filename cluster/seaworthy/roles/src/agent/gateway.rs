@@ -213,6 +213,12 @@ pub fn run_gateway<'a>(path: &'a str, end: BoxFuture<'static, ()>) -> BoxFuture<
     })
 }
 
+/// Serves cluster DNS at `ip` in a task of an agent that can start no other process.
+pub(crate) async fn serve_dns_alone(ip: IpAddr, domain: String, upstream: SocketAddr, client: Client) {
+    let config = DnsConfig::new(vec![SocketAddr::new(ip, DNS_PORT)], &domain);
+    serve_dns(DnsConfig { upstream: dns::Upstream::Servers(vec![upstream]), ..config }, client, Arc::default()).await;
+}
+
 /// Serves Ingresses at `ip` in a task of an agent with a simulated network, which can start no other process. Replaces
 /// the task if it hangs, as [`Gateway::keep`] does with the process.
 pub(crate) async fn keep_simulated(ip: IpAddr, avoided: Live<BTreeSet<String>>, client: Client) {

@@ -99,6 +99,8 @@ pub struct AgentConfig {
     pub serves_services: bool,
     /// True if such a node also serves Ingresses. On nodes with real containers, the gateway does.
     pub serves_ingresses: bool,
+    /// If set, such a node also serves cluster DNS at its own address, and forwards other names to this server.
+    pub outside_name_server: Option<SocketAddr>,
     /// View through which trials observe the service proxy.
     pub proxy: Arc<ProxyView>,
     /// The metrics that the agent's own server exports.
@@ -137,6 +139,7 @@ impl AgentConfig {
             keys: None,
             serves_services: true,
             serves_ingresses: false,
+            outside_name_server: None,
             proxy: Arc::default(),
             metrics: Registry::enabled(),
             standby: Live::default(),
@@ -322,6 +325,10 @@ impl Base {
                 let avoided = config.proxy.avoided().clone();
                 let keep = gateway::keep_simulated(config.ip, avoided, client("ingress-controller"));
                 tasks.push(rt::task::spawn("gateway", keep).abort_on_drop());
+            }
+            if let Some(upstream) = config.outside_name_server {
+                let serve = gateway::serve_dns_alone(config.ip, config.domain.clone(), upstream, client("cluster-dns"));
+                tasks.push(rt::task::spawn("cluster-dns", serve).abort_on_drop());
             }
             let client = client("kube-proxy");
             proxy = Some(rt::task::supervise("proxy", move || proxy::run(settings.clone(), client.clone())));

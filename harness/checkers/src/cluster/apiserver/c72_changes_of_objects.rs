@@ -44,11 +44,14 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
 
 /// Returns whether the removed object was created by a user, never had an owner, and no deletion was requested for it,
 /// its namespace or, for Endpoints, its Service. Custom objects are deleted with their definition and are left to C60.
-/// A token is deleted with its account.
+/// A token is deleted with its account, or when it expires.
 fn is_removal_unwanted(world: &World<'_>, commit: &Commit) -> bool {
     let object = users_name(&commit.key);
     let Some((resource, name)) = object.split_once(' ') else { return false };
-    if SHORT_LIVED.contains(&resource) || commit.key.contains(record::CUSTOM_GROUP) {
+    if SHORT_LIVED.contains(&resource)
+        || name.starts_with(record::EXPIRING_TOKENS)
+        || commit.key.contains(record::CUSTOM_GROUP)
+    {
         return false;
     }
     // Kubernetes' controller deletes Endpoints without a Service when it starts.

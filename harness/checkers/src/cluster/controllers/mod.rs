@@ -2,6 +2,7 @@
 
 pub(crate) mod c11_deposed_leaders_are_refused;
 pub(crate) mod c11b_one_believed_leader;
+pub(crate) mod c131_outcomes;
 pub(crate) mod c29_living_owners;
 pub(crate) mod c30_orphans_are_collected;
 pub(crate) mod c40_requests_settle;

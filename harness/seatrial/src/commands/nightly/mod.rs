@@ -41,7 +41,7 @@ use trials::trial::BUILD;
 const NAME: &str = "nightly";
 
 /// The scenarios without `--scenario`.
-const DEFAULT_SCENARIOS: [&str; 9] = [
+const DEFAULT_SCENARIOS: [&str; 11] = [
     small::SCENARIO,
     "store",
     "squall",
@@ -49,6 +49,8 @@ const DEFAULT_SCENARIOS: [&str; 9] = [
     faults::calls::SCENARIO,
     "bad-week",
     "deployments",
+    "cloud",
+    "conformance-storm",
     "operations",
     scripts::NAME,
 ];
@@ -107,7 +109,8 @@ pub struct Nightly {
     #[arg(long, value_name = "PERCENT", default_value_t = SMALL_PERCENT)]
     #[arg(value_parser = clap::value_parser!(u8).range(0..=100))]
     pub small: u8,
-    /// Percentage of the time to reserve for a search for the planted bugs, besides the time of their build
+    /// Percentage of the time to reserve for a search for the planted bugs, besides the time of their build. A
+    /// flagged control or a broken patch fails the run; a bug that so short a search misses is only listed
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=90))]
     pub mutants: u8,
     #[command(flatten)]

@@ -200,8 +200,7 @@ impl Night {
 /// Returns the exit code for all trials together. Unexercised orchestrator guarantees are tolerated if only a few
 /// trials had an orchestrator, however many trials of a store or narrow ones ran.
 fn exit_of(merged: &Summary) -> Exit {
-    let narrow = merged.narrow_trials.max(merged.grid.trials());
-    let few_clusters = merged.clusters.is_some_and(|clusters| clusters.trials < ALL_EXERCISED_FROM + narrow);
+    let few_clusters = merged.clusters.is_some_and(|clusters| clusters.trials < ALL_EXERCISED_FROM + merged.narrow());
     let of_a_store = |id: &Guarantee| id.guaranteed().scope == Scope::Store;
     match Exit::of(merged) {
         Exit::NOT_EXERCISED

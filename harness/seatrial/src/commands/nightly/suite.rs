@@ -31,8 +31,6 @@ type Case = (usize, u64);
 pub struct NightTrials {
     /// First the scenarios that get fresh seeds, and then those that have only known ones.
     scenarios: Vec<ScenarioTrials>,
-    /// Number of scenarios that get fresh seeds.
-    fresh: usize,
     /// The CPU time used by each scenario. Shared with the case iterator, which picks the next scenario by it.
     shares: Rc<RefCell<Vec<Share>>>,
     /// The first fresh seed of each scenario that gets some.
@@ -73,7 +71,6 @@ impl NightTrials {
         };
         let mut scenarios = Vec::from_iter(plan.trials.iter().map(|(config, _)| suite(config.clone())));
         let first_seeds = Vec::from_iter(scenarios.iter().map(|it| first_seed(&it.config, night, &earlier.nights)));
-        let fresh = scenarios.len();
         let shard = flags.shard.unwrap_or_default();
         let last_seed = night * SEEDS_PER_NIGHT;
         let ours = earlier.known.iter().filter(|it| shard.has(it.seed));
@@ -108,7 +105,6 @@ impl NightTrials {
         }
         Self {
             scenarios,
-            fresh,
             shares: Rc::new(RefCell::new(shares)),
             first_seeds,
             running: BTreeMap::new(),
@@ -126,7 +122,7 @@ impl NightTrials {
 
     /// Returns the scenarios that get fresh seeds.
     pub fn fresh(&self) -> &[ScenarioTrials] {
-        &self.scenarios[..self.fresh]
+        &self.scenarios[..self.first_seeds.len()]
     }
 
     /// Runs the known seeds, and fresh ones until the time is over.
@@ -158,7 +154,7 @@ impl NightTrials {
                 let last = scenario.results.range(first..share.next_seed).next_back();
                 night.next_seeds.insert(scenario.config.scenario.clone(), last.map_or(first, |(seed, _)| seed + 1));
             }
-            if position < self.fresh || share.finished > 0 {
+            if position < self.first_seeds.len() || share.finished > 0 {
                 night.add(scenario.trials(campaign), share.spent_ns);
             }
         }
@@ -179,13 +175,13 @@ impl Suite for NightTrials {
 
     fn cases(&self) -> Box<dyn Iterator<Item = Case>> {
         let shares = Rc::clone(&self.shares);
-        let fresh = self.fresh;
+        let fresh = self.first_seeds.len();
         Box::new(std::iter::from_fn(move || next_case(&mut shares.borrow_mut()[..fresh])))
     }
 
     fn job(&mut self, &(position, seed): &Case) -> Option<Job> {
         let is_retried = self.retried.0.contains(&(self.scenarios[position].config.scenario.clone(), seed));
-        if (position >= self.fresh || is_retried) && self.began.elapsed() > self.repeats_time {
+        if (position >= self.first_seeds.len() || is_retried) && self.began.elapsed() > self.repeats_time {
             return None;
         }
         self.running.insert((position, seed), Instant::now());

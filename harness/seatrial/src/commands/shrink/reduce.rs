@@ -213,7 +213,7 @@ impl<A: Attempt> Reduction<'_, A> {
         };
         while self.with_hosts("half the nodes", |config| config.cluster.iter_mut().for_each(halve))? {}
         // These two are parts of the cluster.
-        let is_optional = |it: &UserWorkload| !matches!(it, UserWorkload::Cloud | UserWorkload::Etcd);
+        let is_optional = |it: &UserWorkload| !it.is_part_of_cluster();
         for workload in self.best.config.workloads.clone().into_iter().flatten().filter(is_optional) {
             let change = format!("no {}", workload.row().name);
             self.configured(&change, |config| config.workloads.iter_mut().for_each(|it| _ = it.remove(&workload)))?;

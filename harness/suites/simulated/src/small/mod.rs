@@ -28,7 +28,7 @@ pub use subject::calm;
 /// Name of the scenario whose seeds are the cases.
 pub const SCENARIO: &str = "small";
 
-/// Turns the name of a scenario with an application into that of its small trials.
+/// Turns the name of a workload, or of a scenario with an application, into that of its small trials.
 pub const PREFIX: &str = "small:";
 
 /// The resources that each workload writes, and a pair for each mark of the product. Both have a row on each line.
@@ -46,6 +46,12 @@ static CASES: LazyLock<Cases> = LazyLock::new(|| Cases::new(USES, MARKS));
 /// Returns the scenario. Each seed replaces the cluster and the workloads.
 pub(crate) fn scenario(store: Config) -> Config {
     Config { small: Some(Small::default()), ..subject::least_cluster(store) }
+}
+
+/// Returns the workload of a scenario that has only the small trials of that one.
+pub fn workload_of(scenario: &str) -> Option<UserWorkload> {
+    let name = scenario.strip_prefix(PREFIX)?;
+    UserWorkload::ALL.iter().copied().find(|it| it.row().name == name)
 }
 
 /// Returns the small trials of a scenario with an application, or `None` if it has none.
@@ -70,7 +76,7 @@ pub fn of_application(config: Config) -> Option<Config> {
 pub fn period(config: &Config) -> u64 {
     match config.application {
         Some(_) => attacks_on_application(&mut config.clone()).1.len() as u64,
-        None => CASES.len(),
+        None => CASES.of(config).len() as u64,
     }
 }
 
@@ -124,14 +130,21 @@ impl Cases {
         Self { uses, pairs, order }
     }
 
-    fn len(&self) -> u64 {
-        self.order.len() as u64
+    /// Returns the cases of a scenario, in order.
+    fn of(&self, config: &Config) -> Vec<&Case> {
+        let only = workload_of(&config.scenario).map(Subject::Workload);
+        let is_wanted = |case: &&Case| match case {
+            Case::Pair(at) | Case::Mark(_, Some(at)) => only.is_none_or(|it| it == self.pairs[*at].subject),
+            Case::Mark(_, None) => only.is_none(),
+        };
+        self.order.iter().filter(is_wanted).collect()
     }
 
     /// Returns the configuration and the faults of a seed of [`SCENARIO`].
     pub fn draw(&self, config: Config, seed: u64) -> (Config, Schedule) {
         let mut random = random(seed, "small trial");
-        let (at, mark) = match &self.order[(seed % self.len()) as usize] {
+        let cases = self.of(&config);
+        let (at, mark) = match cases[(seed % cases.len() as u64) as usize] {
             Case::Pair(at) => (*at, None),
             Case::Mark(mark, at) => (at.unwrap_or_else(|| random.below(self.pairs.len() as u64) as usize), Some(mark)),
         };
@@ -146,7 +159,7 @@ impl Cases {
         };
         config.small = Some(Small {
             case: mark.map_or_else(|| name.clone(), |mark| format!("the mark \"{mark}\"")),
-            cases: self.len(),
+            cases: cases.len() as u64,
             kind: Some(attack.kind),
             mark: mark.cloned(),
             is_timed: matches!(company, Company::None),
@@ -209,9 +222,18 @@ mod tests {
     #[test]
     fn consecutive_seeds_try_each_case_once() {
         let cases = BTreeSet::from_iter(trials(5 << 20).map(|it| it.config.small.unwrap().case));
-        assert_eq!(cases.len() as u64, CASES.len());
+        assert_eq!(cases.len(), CASES.order.len());
         assert!(cases.contains("batch-jobs under informer controllers-jobs"), "{cases:?}");
         assert!(cases.contains("the mark \"vote granted\""));
+    }
+
+    #[test]
+    fn the_cases_of_one_workload_are_a_scenario() {
+        let config = crate::scenario("small:quotas").unwrap();
+        assert!((20..200).contains(&period(&config)));
+        for seed in 0..period(&config) {
+            assert!(crate::trial(config.clone(), seed).config.workloads.unwrap().contains(&UserWorkload::Quotas));
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What a small trial tests, and the least cluster that this needs.
+//! The subjects of small trials, and the least cluster that each needs.
 
 use crate::external;
 use crate::settings::LOADED_CASE;
@@ -11,6 +11,7 @@ use record::{CONVERGE_NS, Cluster, Config, Size};
 use rt::random::Random;
 use std::collections::{BTreeMap, BTreeSet};
 use workloads::focus_areas::FocusArea;
+use workloads::random::one_of;
 
 /// The bound for convergence, and time for users to clean up before it begins.
 const CALM_NS: Ns = CONVERGE_NS + 15 * SECOND;
@@ -176,8 +177,4 @@ fn store(config: Config, workload: UserWorkload, random: &mut Random) -> Config 
     let of_store = UserWorkload::ALL.iter().copied().filter(|it| it.is_of_store());
     let workloads = Some(of_store.filter(|it| random.chance(400) || *it == workload).collect());
     Config { members, client_hosts: 2, calm_ns: 30 * SECOND, rate: 30, keys: 40, workloads, cluster: None, ..config }
-}
-
-fn one_of<T: Copy>(random: &mut Random, all: &[T]) -> T {
-    all[random.below(all.len() as u64) as usize]
 }

@@ -75,6 +75,9 @@ pub(crate) struct Nodes {
     /// Notified when a node is about to shut down. Empty in trials that need no graceful shutdown.
     shutdowns: Vec<Arc<Notify>>,
     serve_ingresses: bool,
+    serve_names: bool,
+    /// True if the agents serve metrics and logs.
+    serve_scrapers: bool,
     /// The Service rules that each node's proxy applied.
     proxies: Vec<Arc<ProxyView>>,
     /// Number of requests that API servers served, per second of the trial.
@@ -134,7 +137,9 @@ impl Nodes {
             files,
             local_volumes: (has_files && config.application.is_none()).then(|| LocalVolumes::new(world, &ids)),
             shutdowns: ids.iter().filter(|_| shuts_down).map(|_| Arc::default()).collect(),
-            serve_ingresses: has(UserWorkload::Site),
+            serve_ingresses: has(UserWorkload::Site) || has(UserWorkload::IngressRules),
+            serve_names: has(UserWorkload::Names),
+            serve_scrapers: has(UserWorkload::Scrapers),
             hung: Mutex::default(),
             agents: ids.iter().map(|_| Mutex::default()).collect(),
             faults: ids.iter().map(|_| faults_of_a_node()).collect(),
@@ -324,6 +329,8 @@ impl Stage {
         config.memory_dir = (self.nodes.ids.len() <= routes::MAX_PROBING_NODES).then(|| MEMORY_DIR.to_owned());
         let shutdown = self.nodes.shutdowns.get(node as usize).cloned();
         config.serves_ingresses |= self.nodes.serve_ingresses;
+        config.outside_name_server = self.nodes.serve_names.then(cluster::outside_name_server);
+        config.server_tls = self.nodes.serve_scrapers.then(rt::tls::ServerTls::default);
         let start = async {
             rt::fs::create_dir_all(MEMORY_DIR, 0o700).await?;
             let logind = match shutdown {
