@@ -33,6 +33,11 @@ impl Actor {
         self.servers[self.random.below(self.servers.len() as u64) as usize].clone()
     }
 
+    /// Returns the name of a random node.
+    pub(crate) fn node(&mut self) -> String {
+        self.setting.nodes[self.random.below(self.setting.nodes.len() as u64) as usize].clone()
+    }
+
     /// Waits for a random time. Returns whether the fault phase is still running.
     pub(crate) async fn pause_during_faults(&mut self, ms: std::ops::Range<u64>) -> bool {
         super::user::pause_during_faults(&self.setting, self.random.range(ms)).await

@@ -5,6 +5,7 @@ use crate::cluster::outcomes::{Look, compare, condition, read};
 use crate::cluster::requests::ApiWrite;
 use crate::cluster::routine::{NAMESPACE, Routine, create};
 use crate::cluster::tasks::Tasks;
+use crate::random::one_of;
 use bytes::Bytes;
 use client::{Client, JSON, Method};
 use http::{Response, StatusCode};
@@ -67,20 +68,28 @@ fn action(_: &mut Random) -> Vec<ApiWrite> {
     vec![ApiWrite::delete_object("apiservices", "", API_SERVICE, json!({})), api_service()]
 }
 
+#[derive(Clone, Copy)]
+enum Trouble {
+    Hang,
+    Error,
+    NoJson,
+}
+
 /// Serves an API without resources. No two connections in a row fail, so that no outage lasts long enough for an alarm.
 async fn serve(Actor { setting, mut random, .. }: Actor) {
     let listener = TcpListener::bind(&format!("{}:{PORT}", client_address(0))).await.expect("the port is free");
     let mut trouble = None;
     while let Ok((stream, _)) = listener.accept().await {
         let may_fail = trouble.is_none() && setting.recorder.now_ns() < setting.config.faults_ns;
-        trouble = (may_fail && random.chance(600)).then(|| random.below(3));
+        trouble = (may_fail && random.chance(600))
+            .then(|| one_of(&mut random, &[Trouble::Hang, Trouble::Error, Trouble::NoJson]));
         let respond = move |_| async move {
             let list = json!({"kind": "APIResourceList", "groupVersion": format!("{GROUP}/v1"), "resources": []});
             let mut response = Response::new(Full::new(Bytes::from(list.to_string())));
             match trouble {
-                Some(0) => std::future::pending().await,
-                Some(1) => *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR,
-                Some(_) => *response.body_mut() = Full::from("<html>"),
+                Some(Trouble::Hang) => std::future::pending().await,
+                Some(Trouble::Error) => *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR,
+                Some(Trouble::NoJson) => *response.body_mut() = Full::from("<html>"),
                 None => {}
             }
             Ok::<_, Infallible>(response)

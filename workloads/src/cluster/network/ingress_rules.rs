@@ -80,7 +80,7 @@ fn ingress(name: &str, random: &mut Random) -> ApiWrite {
 /// Keeps requests with bodies under way during the faults. Only the final responses are judged.
 async fn keep_uploading(mut actor: Actor) {
     while actor.pause_during_faults(50..600).await {
-        let node = &actor.setting.nodes[actor.random.below(actor.setting.nodes.len() as u64) as usize];
+        let node = &actor.node();
         let _ = upload(node, one_of(&mut actor.random, &INGRESSES)).await;
     }
 }

@@ -72,8 +72,7 @@ fn service(name: &str, random: &mut Random) -> ApiWrite {
 async fn serve_outside_names(Actor { setting, mut random, .. }: Actor) {
     let socket = UdpSocket::bind(&outside_name_server().to_string()).await.expect("the port is free");
     let mut buffer = [0; UDP_BYTES];
-    loop {
-        let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
+    while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
         let Some(query) = Message::decode(&buffer[..length]) else { continue };
         let address = |ip: Ipv4Addr, ttl_s| Response {
             answers: vec![Record::address(&query.question.name, ttl_s, ip.into())],
@@ -95,7 +94,7 @@ async fn serve_outside_names(Actor { setting, mut random, .. }: Actor) {
 /// Keeps the nodes' caches and their queries busy during the faults. Only the final answers are judged.
 async fn keep_asking(mut actor: Actor) {
     while actor.pause_during_faults(100..1_200).await {
-        let node = &actor.setting.nodes[actor.random.below(actor.setting.nodes.len() as u64) as usize];
+        let node = &actor.node();
         let inside = full_name(&actor.setting, one_of(&mut actor.random, &SERVICES));
         let _ = ask(node, if actor.random.chance(500) { OUTSIDE } else { &inside }).await;
     }
@@ -129,7 +128,8 @@ async fn ask(node: &str, name: &str) -> Result<BTreeSet<String>, String> {
 /// Compares a node's answers with the Kubernetes DNS specification, sections 2.3 to 2.5.
 async fn look(setting: Setting, api: Client, node: String) -> Look {
     let outside = BTreeSet::from([OUTSIDE_IP.to_string()]);
-    let (mut found, mut expected) = (vec![ask(&node, OUTSIDE).await], vec![Ok(outside.clone())]);
+    let mut found = vec![ask(&node, OUTSIDE).await];
+    let mut expected = vec![Ok(outside.clone())];
     for name in SERVICES {
         let spec = &read(&api, "services", NAMESPACE, name).await?["spec"];
         expected.push(Ok(match (text(&spec["type"]), text(&spec["clusterIP"])) {

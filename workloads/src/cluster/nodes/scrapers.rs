@@ -61,7 +61,7 @@ fn objects() -> Vec<ApiWrite> {
 async fn keep_scraping(mut actor: Actor) {
     while actor.pause_during_faults(200..1_500).await {
         let Some(token) = token(&actor.server()).await else { continue };
-        let node = &actor.setting.nodes[actor.random.below(actor.setting.nodes.len() as u64) as usize];
+        let node = &actor.node();
         let _ = scrape(node, one_of(&mut actor.random, &PATHS).0, &token).await;
         // The agent refuses these, because simulated servers have no certificate.
         let subresource = one_of(&mut actor.random, &["log", "proxy/healthz", "exec?command=true&stdout=true"]);

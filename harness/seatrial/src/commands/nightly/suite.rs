@@ -154,7 +154,7 @@ impl NightTrials {
                 let last = scenario.results.range(first..share.next_seed).next_back();
                 night.next_seeds.insert(scenario.config.scenario.clone(), last.map_or(first, |(seed, _)| seed + 1));
             }
-            if position < self.first_seeds.len() || share.finished > 0 {
+            if position < self.fresh().len() || share.finished > 0 {
                 night.add(scenario.trials(campaign), share.spent_ns);
             }
         }
@@ -175,13 +175,13 @@ impl Suite for NightTrials {
 
     fn cases(&self) -> Box<dyn Iterator<Item = Case>> {
         let shares = Rc::clone(&self.shares);
-        let fresh = self.first_seeds.len();
+        let fresh = self.fresh().len();
         Box::new(std::iter::from_fn(move || next_case(&mut shares.borrow_mut()[..fresh])))
     }
 
     fn job(&mut self, &(position, seed): &Case) -> Option<Job> {
         let is_retried = self.retried.0.contains(&(self.scenarios[position].config.scenario.clone(), seed));
-        if (position >= self.first_seeds.len() || is_retried) && self.began.elapsed() > self.repeats_time {
+        if (position >= self.fresh().len() || is_retried) && self.began.elapsed() > self.repeats_time {
             return None;
         }
         self.running.insert((position, seed), Instant::now());
