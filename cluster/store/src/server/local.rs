@@ -12,6 +12,7 @@
 
 use super::flow::unavailable;
 use super::input::{Input, ReplyTo};
+use super::member_loop::REQUEST_TIMEOUT;
 use super::shared::MemberState;
 use super::{Delays, Health, Member, MemberView};
 use crate::format::Format;
@@ -21,6 +22,7 @@ use crate::state::Pinned;
 use crate::types::{ClientError, Event, RangeRequest, Request, Response};
 use crate::watch;
 use rt::task::BoxFuture;
+use rt::time::timeout;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
@@ -101,8 +103,12 @@ impl Local {
     /// As for [`Self::tree`].
     pub async fn pinned(&self) -> Result<Pinned, ClientError> {
         let view = self.view();
-        let is_last_copy = self.shared.lost_files.get().is_some() && [raft::NONE, view.member].contains(&view.leader);
-        self.tree().await.map(drop).or_else(|error| if is_last_copy { Ok(()) } else { Err(error) })?;
+        if self.shared.lost_files.get().is_some() && [raft::NONE, view.member].contains(&view.leader) {
+            // Its log never syncs again, which stretches the deadline of a read beyond that of its callers.
+            let _ = timeout(REQUEST_TIMEOUT, self.tree()).await;
+        } else {
+            self.tree().await?;
+        }
         Ok(self.shared.state().pin())
     }
 

@@ -1,6 +1,7 @@
 //! A simulated cluster for tests: members `s1`, `s2`, ... on one host each, and a client's host on which the test runs.
 
 use bytes::Bytes;
+use rt::disk::Dir;
 use rt::lock;
 use rt::task::BoxFuture;
 use rt::time::{Instant, sleep};
@@ -259,4 +260,13 @@ pub async fn get(client: &Client, key: &str) -> Option<String> {
 
 pub fn text(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
+}
+
+/// Removes all files of the member on this host.
+pub async fn emptied() -> Dir {
+    let dir = Dir::open("data").await.expect("the directory opens");
+    for name in dir.list().await.expect("it can be listed") {
+        dir.remove(&name).await.expect("the file is there");
+    }
+    dir
 }

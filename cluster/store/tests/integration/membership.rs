@@ -1,7 +1,7 @@
 //! Founding, joining, leaving and restoring on simulated machines, and directories that must not take part.
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-use crate::common::{Cluster, address, get, ms, put, s, with_cluster};
+use crate::common::{Cluster, address, emptied, get, ms, put, s, with_cluster};
 use raft::SnapshotMeta;
 use rt::disk::Dir;
 use rt::time::sleep;
@@ -93,14 +93,6 @@ impl Cluster {
             snapshots.save(&meta, state.snapshot_bytes(), state.snapshot()).await.unwrap();
         });
     }
-}
-
-async fn emptied() -> Dir {
-    let dir = Dir::open("data").await.unwrap();
-    for name in dir.list().await.unwrap() {
-        dir.remove(&name).await.unwrap();
-    }
-    dir
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests of members that are slow or pause, with requests that are not retried.
 
-use crate::common::{Cluster, ms, s, text, with_cluster};
+use crate::common::{Cluster, emptied, ms, s, text, with_cluster};
 use rt::time::{Instant, sleep};
 use simulator::{DiskFaults, LinkConfig};
 use std::time::Duration;
@@ -150,5 +150,22 @@ fn a_leader_with_a_slow_disk_hands_over_only_if_a_majority_is_quicker() {
         slow_disk(other, 1);
         load(&cluster, quick, sleep(s(15))).await;
         assert_ne!(cluster.leader().await, leader);
+    });
+}
+
+#[test]
+fn the_last_copy_is_saved_in_time_however_long_its_log_has_been_stuck() {
+    check(|cluster| async move {
+        let leader = settled(&cluster).await;
+        let member = cluster.member(leader).local();
+        write(&member).await.unwrap();
+        let revision = member.revision();
+        cluster.kill(leader % 3 + 1);
+        cluster.world.spawn_on(cluster.hosts[&leader], "mistake", async { drop(emptied().await) }).await.unwrap();
+        write(&member).await.unwrap_err();
+        sleep(s(60)).await;
+        let began = Instant::now();
+        assert_eq!(member.pinned().await.unwrap().revision(), revision);
+        assert!(began.elapsed() < s(10), "{:?}", began.elapsed());
     });
 }
