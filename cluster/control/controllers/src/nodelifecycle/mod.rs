@@ -168,6 +168,8 @@ impl NodeLifecycle {
         }
         if health.observe(node, lease, self.clock.now()) {
             plan.saw(node, "NodeNotReady", format!("Node {} status is now: NodeNotReady", node.name()));
+            // Its pods are marked before the next count, and an agent with a full disk cannot undo that.
+            self.is_blackout = self.is_blackout || (self.config.keeps_endpoints && self.are_all_down(caches));
         }
     }
 
@@ -194,7 +196,7 @@ impl NodeLifecycle {
             let is_tainted = [NOT_READY, UNREACHABLE].iter().any(|key| taints::has(node, key, NO_EXECUTE));
             count.tainted += usize::from(is_tainted);
         }
-        let is_blackout = self.config.keeps_endpoints && self.are_all_down();
+        let is_blackout = self.config.keeps_endpoints && self.are_all_down(caches);
         let has_blackout_ended = std::mem::replace(&mut self.is_blackout, is_blackout) && !is_blackout;
         if self.zones.update(&counts, &self.config, now) || has_blackout_ended {
             mark::sometimes!("some zone is back after all were down");
@@ -206,12 +208,12 @@ impl NodeLifecycle {
 
     /// Returns whether there are several nodes, and none of them works. Nodes that fall silent together reach the end
     /// of their grace periods one by one, so three fifths of it count as silence here.
-    fn are_all_down(&self) -> bool {
-        let is_up = |health: &Health| {
+    fn are_all_down(&self, caches: &Caches) -> bool {
+        let is_up = |(name, health): (&String, &Health)| {
             let is_heard = health.due_in(self.clock.now(), &self.config) > health.grace(&self.config) * 2 / 5;
-            is_heard && health.ready.as_deref() == Some("True")
+            is_heard && caches.get::<Node>("", name).is_some_and(|node| api::object::is_node_ready(node))
         };
-        self.nodes.len() > 1 && !self.nodes.values().any(is_up)
+        self.nodes.len() > 1 && !self.nodes.iter().any(is_up)
     }
 
     /// Plans what to do about a node that has just been observed.

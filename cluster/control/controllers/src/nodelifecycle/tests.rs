@@ -284,6 +284,17 @@ fn pods_of_a_stalled_agent_stay_ready_only_if_all_agents_stall() {
 }
 
 #[test]
+fn pods_stay_ready_if_the_last_nodes_fail_between_two_counts() {
+    let mut world = World::new(&[("z", "abc")]);
+    world.run(5);
+    for name in ["a", "b", "c"] {
+        world.fake.change::<Node>("", name, |it| it.status.as_mut().unwrap().conditions = Some(vec![ready("False")]));
+    }
+    world.run(30);
+    assert_eq!(world.fake.caches.all::<Pod>().filter(|it| pod::is_ready(it)).count(), 3, "{}", world.log);
+}
+
+#[test]
 fn pressure_and_cordoning_become_taints() {
     let mut world = World::new(&[("z", "a")]);
     world.fake.change::<Node>("", "a", |node| {
