@@ -50,8 +50,9 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(400);
 /// Minimum number of nodes to check, even if fewer have endpoints. The extra ones show whether this node itself is cut
 /// off.
 const MIN_PEERS: usize = 5;
-/// Checks of a returning node in which the servers would notice that its agent is missing. They take a minute or more.
-const RETURN_CHECKS: u32 = 30;
+/// Time after a node's return by which the servers would have noticed that its agent is missing: their grace period,
+/// which began before.
+const RETURN_TIME: Duration = Duration::from_secs(50);
 
 const AVOIDED: Metric<0> =
     Metric::gauge("seaworthy_proxy_avoided_nodes", &[], "Unreachable nodes whose pods get no new connections.");
@@ -97,7 +98,7 @@ enum Standing {
     Reachable,
     Lost,
     Returning {
-        checks: u32,
+        since: Duration,
         /// The revision of the caches at the last check. A later one shows that the servers are running.
         revision: i64,
     },
@@ -108,7 +109,7 @@ enum Standing {
 struct Proven(BTreeMap<String, Standing>);
 
 impl Proven {
-    fn record(&mut self, node: &str, outcome: Outcome, revision: i64) {
+    fn record(&mut self, node: &str, outcome: Outcome, revision: i64, now: Duration) {
         let standing = match (outcome, self.0.get(node).copied()) {
             (Outcome::Unknown, _) | (Outcome::Silent, None) => return,
             (Outcome::OnlyPod, _) => {
@@ -116,11 +117,11 @@ impl Proven {
                 return;
             }
             (Outcome::Silent, Some(_)) => Standing::Lost,
-            (Outcome::OnlyNode, Some(Standing::Lost)) => Standing::Returning { checks: 1, revision },
-            (Outcome::OnlyNode, Some(Standing::Returning { checks, revision: before }))
-                if checks < RETURN_CHECKS || revision == before =>
+            (Outcome::OnlyNode, Some(Standing::Lost)) => Standing::Returning { since: now, revision },
+            (Outcome::OnlyNode, Some(Standing::Returning { since, revision: before }))
+                if now < since + RETURN_TIME || revision == before =>
             {
-                Standing::Returning { checks: checks.saturating_add(1), revision }
+                Standing::Returning { since, revision }
             }
             (Outcome::Serving | Outcome::OnlyNode, _) => Standing::Reachable,
         };
@@ -153,6 +154,7 @@ impl Prober {
         let (prober, proven) = (Arc::new(self), Arc::new(Mutex::new(Proven(lost))));
         let mut checks: BTreeMap<String, AbortOnDrop<()>> = BTreeMap::new();
         let (mut peers, mut revisions) = (BTreeMap::new(), [0; 2]);
+        let started = Instant::now();
         loop {
             let (began, caches) = (Instant::now(), prober.following.caches());
             let newest = [Node::resource(), EndpointSlice::resource()].map(|it| caches.revision(it));
@@ -175,7 +177,7 @@ impl Prober {
                     let outcome = check(&peer, standing).await;
                     if (standing, outcome) != (Some(Standing::Reachable), Outcome::Serving) {
                         let revision = prober.following.caches().revision(Node::resource());
-                        prober.change(&proven, |proven| proven.record(&name, outcome, revision));
+                        prober.change(&proven, |proven| proven.record(&name, outcome, revision, started.elapsed()));
                     }
                 };
                 checks.insert(node.clone(), rt::task::spawn("reachability-check", check).abort_on_drop());
@@ -314,10 +316,11 @@ mod tests {
     use super::*;
 
     /// Returns the nodes to avoid after checks such as `a+ a-`: the node serves (+), only a pod responds (p), only the
-    /// node does (n, or N after news from a server), nothing does (-), or no probe can be sent (?).
+    /// node does (n, or N after news from a server), nothing does (-), or no probe can be sent (?). Each
+    /// takes 3 s.
     fn avoided(checks: &str) -> Option<String> {
         let (mut proven, mut revision) = (Proven::default(), 0);
-        for (node, outcome) in checks.split(' ').map(|check| check.split_at(1)) {
+        for (turn, (node, outcome)) in (0..).zip(checks.split(' ').map(|check| check.split_at(1))) {
             revision += i64::from(outcome == "N");
             let outcome = match outcome {
                 "+" => Outcome::Serving,
@@ -326,14 +329,14 @@ mod tests {
                 "-" => Outcome::Silent,
                 _ => Outcome::Unknown,
             };
-            proven.record(node, outcome, revision);
+            proven.record(node, outcome, revision, Duration::from_secs(3 * turn));
         }
         proven.to_avoid().map(String::from_iter)
     }
 
     #[test]
     fn a_lost_node_is_avoided_until_a_pod_responds_or_the_servers_vouch_for_it() {
-        let returning = |checks: &str, last: &str| avoided(&format!("a+ a-{} {last}", checks.repeat(29))).unwrap();
+        let returning = |checks: &str, last: &str| avoided(&format!("a+ a-{} {last}", checks.repeat(16))).unwrap();
         assert_eq!(returning(" aN", "aN"), "a");
         assert_eq!(returning(" aN", "an an an"), "a");
         assert_eq!(returning(" aN", "a- aN aN"), "a");
