@@ -5,13 +5,12 @@ use crate::cluster::facts::{NODES, node_is_ready};
 use crate::cluster::workload_facts::{SERVICES, Settling, is_being_deleted};
 use crate::cluster::{Commit, Node, Object, Service, World};
 use crate::findings::Findings;
-use record::{Guarantee, SITE, Verdict};
+use record::{Guarantee, Verdict};
 use std::collections::BTreeSet;
 
 const SSH: i32 = 22;
 const HTTP: i32 = 80;
 const INGRESSES: &str = "/registry/networking.k8s.io/ingresses/";
-const INGRESS_CLASS: &str = "/registry/networking.k8s.io/ingressclasses/seaworthy";
 
 /// Checks, for each Service that exists at the end of the trial and ever was of this type, the time until its status
 /// has exactly these addresses, or none if it has another type now. The time counts from the start of the quiet phase,
@@ -31,9 +30,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
         });
         changed_ns = changes.map(|commit| commit.at_ns).max().unwrap_or(0).max(changed_ns);
     }
-    // The Ingress of the site names the built-in class, which needs no IngressClass.
-    let exists = |prefix: &str| timeline.below(prefix).next().is_some();
-    let serves_ingresses = (exists(INGRESS_CLASS) && exists(INGRESSES)) || exists(&format!("{INGRESSES}{SITE}/"));
+    let has_ingresses = timeline.below(INGRESSES).next().is_some();
     for (key, history) in timeline.below(SERVICES) {
         let Some(Object::Service(last)) = timeline.at_end(key) else { continue };
         let is_local = last.spec.as_ref().is_some_and(|spec| spec.external_traffic_policy.as_deref() == Some("Local"));
@@ -42,7 +39,7 @@ pub(crate) fn check(world: &World<'_>) -> Verdict {
             continue;
         }
         // An Ingress may own the HTTP port. That cannot be checked, because records lack the statuses of Ingresses.
-        if serves_ingresses && port(last) == Some(HTTP) && listed(last).is_empty() {
+        if has_ingresses && port(last) == Some(HTTP) && listed(last).is_empty() {
             continue;
         }
         let mut settling = Settling::default();
@@ -165,6 +162,15 @@ mod tests {
             with(port, &["10.2.0.1"]).flags(check, "expected {}");
         }
         with(81, &[]).flags(check, r#"has the addresses {}, expected {"10.2.0.1"}"#);
+    }
+
+    #[test]
+    fn an_ingress_of_any_namespace_may_own_the_http_port() {
+        let mut history = history();
+        service(&mut history, "LoadBalancer", &[]);
+        history.flags(check, "has the addresses {}");
+        history.put("networking.k8s.io/ingresses/shop/cart", r#"{"metadata":{"name":"cart"}}"#);
+        history.passes(check, Guarantee::C45, 0);
     }
 
     #[test]
