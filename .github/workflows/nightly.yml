@@ -30,7 +30,7 @@ jobs:
   build:
     runs-on: ubuntu-latest
     container: rust:1.100-bookworm
-    timeout-minutes: 60
+    timeout-minutes: 120
     outputs:
       seed: ${{ steps.seed.outputs.seed }}
     steps:

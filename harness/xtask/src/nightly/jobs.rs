@@ -49,9 +49,8 @@ pub const JOBS: &[Job] = &[
         name: "build",
         about: "The campaign: builds the testbed for all shards",
         prepare: &[r#"rm -rf "$JOBS"/trials-* && mkdir -p "$JOBS/last" && touch "$JOBS/last/failing.toml""#],
-        steps: &[
-            r#"cargo build --profile {{trial|dev}} --bin seatrial && cp target/{{trial|debug}}/seatrial "$JOBS"/last/* "$OUT""#,
-        ],
+        steps: &[r#"{{harness/xtask/profiled.sh|cargo build --bin seatrial && cp target/debug/seatrial}} "$OUT" &&
+      cp "$JOBS"/last/* "$OUT""#],
         ..PLAIN
     },
     Job {
