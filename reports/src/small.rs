@@ -15,11 +15,19 @@ pub struct SmallCases {
     cases: BTreeMap<String, u64>,
     /// The cases that were tried, and whether each has occurred.
     occurred: BTreeMap<String, bool>,
+    #[serde(default)]
+    has_application: bool,
 }
 
 impl SmallCases {
     /// Says how many cases were tried, and names some that never occurred. Returns `None` without a small trial.
     pub fn sentence(&self) -> Option<String> {
+        let unchecked =
+            " Small trials check that an application recovers, and not the limits or conditions of its file.";
+        Some(self.tried()? + if self.has_application { unchecked } else { "" })
+    }
+
+    fn tried(&self) -> Option<String> {
         let missed = Vec::from_iter(self.occurred.iter().filter(|(_, it)| !**it).map(|(case, _)| case.as_str()));
         let (tried, all) = (self.occurred.len(), self.cases.values().sum::<u64>());
         if let (1, Some((case, has_occurred))) = (tried, self.occurred.first_key_value()) {
@@ -44,12 +52,14 @@ impl SmallCases {
     pub(crate) fn add(&mut self, record: &Record) {
         if let Some(small) = record.config.small.as_ref().filter(|_| record.repetition.is_none()) {
             self.cases.insert(record.config.scenario.clone(), small.cases);
+            self.has_application |= record.config.application.is_some();
             *self.occurred.entry(small.case.clone()).or_default() |= has_occurred(small, record);
         }
     }
 
     pub(crate) fn merge(&mut self, other: &Self) {
         self.cases.extend(other.cases.clone());
+        self.has_application |= other.has_application;
         other.occurred.iter().for_each(|(case, has)| *self.occurred.entry(case.clone()).or_default() |= has);
     }
 }

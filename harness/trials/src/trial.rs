@@ -5,7 +5,9 @@ use crate::{built_in, canary, machine};
 pub use campaign::trial::CRASH;
 pub use campaign::trial::STORE;
 use faults::{Ns, Swarm};
-use record::{Backend, Base, Case, Config, FaultRules, ReadApplication, Record, ScenarioError, TrialKind};
+use record::{
+    Backend, Base, Case, Config, FaultRules, ReadApplication, Record, ScenarioError, TrialKind, UserWorkload,
+};
 use reports::Failure;
 use serde::{Deserialize, Serialize};
 use simulated::small;
@@ -145,17 +147,25 @@ fn scenario(name: &str) -> Result<Config, String> {
 
 /// Reads a scenario that is a user's file or a built-in one. Returns `None` for other names.
 fn of_file(name: &str) -> Option<Result<Config, ScenarioError>> {
-    if let Some(file) = name.strip_prefix(small::PREFIX).filter(|_| small::workload_of(name).is_none()) {
-        let why = format!(
-            "{name} needs a scenario with `manifests`, or the name of a workload; to test all of Seaworthy, use {}",
-            small::SCENARIO
-        );
-        let config = of_file(file).transpose().map(|config| config.and_then(small::of_application));
-        return Some(config.and_then(|config| config.ok_or(ScenarioError::Application(why))));
-    }
+    let Some(file) = name.strip_prefix(small::PREFIX).filter(|_| small::workload_of(name).is_none()) else {
+        return read_file(name, false);
+    };
+    let refusal = || {
+        let workload = record::nearest(file, UserWorkload::ALL.iter().map(|it| it.row().name)).unwrap_or_default();
+        let (prefix, all) = (small::PREFIX, small::SCENARIO);
+        ScenarioError::Application(format!(
+            "{name} needs a .toml file with `manifests`, or a workload, as in {prefix}{workload}; to test all of \
+             Seaworthy, use {all}"
+        ))
+    };
+    let config = read_file(file, true).transpose().map(|config| config.and_then(small::of_application));
+    Some(config.and_then(|config| config.ok_or_else(refusal)))
+}
+
+fn read_file(name: &str, brings_faults: bool) -> Option<Result<Config, ScenarioError>> {
     let of_test = setting::test_scenario();
-    let read =
-        simulated::linked().map(|it| ReadApplication { read: it.read_application, has_default: of_test.is_some() });
+    let has_default = of_test.is_some();
+    let read = simulated::linked().map(|it| ReadApplication { read: it.read_application, has_default, brings_faults });
     if is_file(name) {
         return Some(record::read_scenario(Path::new(name), &bases(), read));
     }

@@ -19,6 +19,8 @@ pub struct ReadApplication {
     pub read: fn(&ApplicationFile<'_>) -> Result<LoadedApplication, String>,
     /// True if it has manifests of its own for a scenario that names none.
     pub has_default: bool,
+    /// True if the trials bring their own faults, so that the file needs none.
+    pub brings_faults: bool,
 }
 
 /// A scenario file that has an application.

@@ -157,6 +157,10 @@ pub fn parse_scenario(
         }
         None => file.check_no_application(&changes).map(|()| Places::of(&config)).map_err(located)?,
     };
+    if file.is_idle() && !read.is_some_and(|it| it.brings_faults) {
+        let text = "nothing happens in this scenario; add `steps`, `[faults]` or a `base`";
+        return Err(located(InvalidSetting { at: 0, text: text.to_owned() }));
+    }
     file.add_faults(&mut config, &swarm, &places).map_err(located)?;
     config.accepted = file.accepted(&subjects).map_err(located)?;
     Ok(config)
@@ -380,13 +384,13 @@ impl File {
             let text = "`[workload]` describes the users of a base; add `base = \"squall\"`";
             return Err(invalid_setting(workload, text.to_owned()));
         }
-        if self.steps.is_empty() && self.injections.is_empty() && self.faults.is_none() {
-            let text = "nothing happens in this scenario; add `steps`, `[faults]` or a `base`";
-            return Err(InvalidSetting { at: 0, text: text.to_owned() });
-        }
         let swarm = bases.iter().find(|(config, _)| config.kind().has_cluster()).map(|(_, swarm)| swarm.clone());
         let faults_ns = if self.faults.is_some() || !self.injections.is_empty() { RANDOM_FAULTS_NS } else { SECOND_NS };
         Ok((Config { faults: self.faults.is_some(), faults_ns, ..blank() }, swarm.unwrap_or_default()))
+    }
+
+    fn is_idle(&self) -> bool {
+        self.base.is_none() && self.steps.is_empty() && self.injections.is_empty() && self.faults.is_none()
     }
 
     /// Sets the lengths of both phases. Unless the file gives it, the fault phase lasts until every step is over.

@@ -324,7 +324,19 @@ fn small_trials_drop_the_limits_of_a_file_but_fail_an_application_that_does_not_
     let ended = run("{ at = '1s', fault = 'node-lost', target = 'nodes' }");
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert!(ended.out.contains("This small trial is app.toml under lasting container-crash."), "{ended:?}");
+    assert!(ended.out.contains("not the limits"), "{ended:?}");
     let ended = run("{ at = '1s', patch = 'deployment/web', with.spec.template.spec.nodeSelector.disk = 'none' }");
     assert_eq!(ended.code, Some(11), "{ended:?}");
     assert!(ended.out.contains("replay --seed 1 --scenario small:app.toml"), "{ended:?}");
+}
+
+#[test]
+fn small_trials_need_only_manifests_and_suggest_a_workload() {
+    let folder = folder("small-plain");
+    fs::write(folder.0.join("app.toml"), HEAD).unwrap();
+    // The simulator is chosen after the scenario is read.
+    let error = |scenario| folder.run(&["run", "--scenario", scenario, "--backend", "turmoil"]).err;
+    assert!(error("small:app.toml").contains("turmoil supports only the store"));
+    assert!(error("app.toml").contains("nothing happens"));
+    assert!(error("small:quota").contains("as in small:quotas;"));
 }

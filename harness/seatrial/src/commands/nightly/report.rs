@@ -210,6 +210,7 @@ impl Report {
         let grids = fresh.filter_map(|it| Some((it.grid.as_ref()?, &it.name)));
         notes.extend(grids.map(|(digest, name)| format!("{digest}. The grid is in {name}/index.html.")));
         notes.extend(self.summary.calls.sentence());
+        notes.extend(self.summary.small.sentence());
         let idle = self.scenarios.iter().filter(|it| it.trials == 0 && !self.interrupted);
         notes.extend(idle.map(|it| format!("No time was left for a trial of {}; increase --minutes.", it.name)));
         if let Some((score, _)) = &self.mutants {

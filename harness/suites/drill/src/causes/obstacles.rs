@@ -152,6 +152,8 @@ impl Evidence<'_> {
             (weakness_in(&reason), format!("{name} cannot be scheduled ({reason})"))
         } else if let Some(message) = status.message.as_ref().filter(|_| api::pod::is_terminal(pod)) {
             (Weakness::Other, format!("{name} has failed ({})", clause(message)))
+        } else if workload.kind == Kind::Pod && api::pod::is_terminal(pod) {
+            (Weakness::Other, format!("{name} has ended, and no controller replaces it"))
         } else if replica.version == Version::Broken && workload.kind == Kind::StatefulSet {
             let text =
                 format!("{name} keeps its broken version after the rollback, until someone deletes it (OrderedReady)");
