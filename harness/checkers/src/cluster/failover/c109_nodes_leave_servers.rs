@@ -1,8 +1,8 @@
 //! C109: a node sends its heartbeats to another API server within [`LEAVE_NS`] after its own stops responding.
 
 use super::CALM_BEFORE_NS;
-use crate::cluster::World;
 use crate::cluster::facts::{SECOND_NS, node_name};
+use crate::cluster::{Commit, Object, World};
 use crate::findings::Findings;
 use faults::Ns;
 use record::Assumption::NoPause;
@@ -34,12 +34,13 @@ fn judge(world: &World<'_>, injection: &Injection, node: u32, findings: &mut Fin
     let (before, after) = renewals.split_at(renewals.partition_point(|it| it.at_ns <= injection.from_ns));
     let since_ns = injection.from_ns.saturating_sub(CALM_BEFORE_NS);
     let Some(last) = before.last().filter(|it| it.at_ns >= since_ns && !it.removes()) else { return };
+    let interval_ns = declared_interval_ns(last).unwrap_or(world.renewal_interval_ns());
     // Renewals have a jitter of 4 percent.
-    let due_ns = last.at_ns + world.renewal_interval_ns() * 26 / 25;
+    let due_ns = last.at_ns + interval_ns * 26 / 25;
     let next_ns = after.first().map_or(world.record.ended_ns, |it| it.at_ns);
     let led_ns = world.store_led_ns(injection.from_ns, (next_ns - injection.from_ns).min(PROGRESS_NS));
     let failing_ns = led_ns.saturating_sub(due_ns.max(injection.from_ns + SECOND_NS));
-    let backoff_ns = failing_ns.min(world.renewal_interval_ns() * 7 / 10);
+    let backoff_ns = failing_ns.min(interval_ns * 7 / 10);
     let led_ns = led_ns + backoff_ns;
     let deadline_ns = due_ns.max(led_ns).max(injection.from_ns + LEAVE_NS) + RENEWAL_NS;
     let matters = |other: &Injection| !other.members.is_empty() || other.nodes.contains(&node);
@@ -59,4 +60,11 @@ fn judge(world: &World<'_>, injection: &Injection, node: u32, findings: &mut Fin
         let text = format!("s{server} fell silent at {at_s} s, and {name} did not renew its Lease until {next_s} s");
         findings.violated(deadline_ns, text);
     }
+}
+
+/// Returns the interval that a renewal promises. A new node learns of a shorter one only at its first renewal.
+fn declared_interval_ns(renewal: &Commit) -> Option<Ns> {
+    let Object::Lease(lease) = renewal.new.as_deref()? else { return None };
+    let seconds = Ns::try_from(lease.spec.as_ref()?.lease_duration_seconds?).ok()?;
+    Some(seconds * SECOND_NS / Ns::from(api::node_lease::RENEWALS))
 }

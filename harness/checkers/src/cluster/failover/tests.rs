@@ -109,6 +109,21 @@ fn a_backoff_after_a_long_election_is_shorter_than_the_interval_of_renewals() {
 }
 
 #[test]
+fn a_renewal_is_due_when_the_last_one_has_promised_it() {
+    let promising = |seconds| {
+        let mut history = history();
+        history.record.config.cluster.as_mut().unwrap().fast_failover = true;
+        let first = format!(r#"{{"metadata":{{"name":"n1"}},"spec":{{"leaseDurationSeconds":{seconds}}}}}"#);
+        history.at(99).put("coordination.k8s.io/leases/kube-node-lease/n1", &first);
+        lease(&mut history, 109, "kube-node-lease/n1", "n1");
+        pause_s1(&mut history);
+        history
+    };
+    promising(40).passes(c109_nodes_leave_servers::check, Guarantee::C109, 1);
+    promising(8).flags(c109_nodes_leave_servers::check, "until 109 s");
+}
+
+#[test]
 fn the_preset_evicts_in_time() {
     let evicting = |at_s| {
         let mut history = history();
