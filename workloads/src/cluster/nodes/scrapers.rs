@@ -1,19 +1,21 @@
 //! A monitoring system that scrapes each node's agent with a service account's token, and a user who asks for logs.
 
 use crate::cluster::Setting;
-use crate::cluster::actor::{Actor, text};
+use crate::cluster::actor::Actor;
 use crate::cluster::network::service_calls::{CALL_TIMEOUT, exchange};
-use crate::cluster::outcomes::{Look, compare};
+use crate::cluster::outcomes::{Look, compare, read};
 use crate::cluster::requests::{ApiWrite, collection};
 use crate::cluster::routine::{IMAGES, NAMESPACE, Routine, create, with_image};
 use crate::cluster::tasks::Tasks;
 use crate::random::one_of;
 use api::service::AGENT_PORT;
-use client::{Client, JSON, Method};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use client::Client;
 use http_body_util::Full;
 use serde_json::{Value, json};
 
-/// Name of the account, of its role and binding, and of the StatefulSet whose pod is scraped.
+/// Name of the account, of its role, binding and Secret, and of the StatefulSet whose pod is scraped.
 const SCRAPER: &str = "scraper";
 
 /// The paths of an agent, and their statuses for a role that has only `nodes/metrics` and `nodes/stats`.
@@ -48,12 +50,15 @@ fn objects() -> Vec<ApiWrite> {
         "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": SCRAPER},
         "subjects": [{"kind": "ServiceAccount", "namespace": NAMESPACE, "name": SCRAPER}],
     });
-    // The account comes last, because an agent remembers for a while that it has refused a user.
+    let annotations = json!({"kubernetes.io/service-account.name": SCRAPER});
+    let secret = json!({"metadata": {"annotations": annotations}, "type": "kubernetes.io/service-account-token"});
+    // The token comes last, because an agent remembers for a while that it has refused a user.
     vec![
         named("clusterroles", "", json!({"rules": rules})),
         named("clusterrolebindings", "", binding),
         create("statefulsets", SCRAPER, &with_image(SCRAPER, IMAGES[0])),
         named("serviceaccounts", NAMESPACE, json!({})),
+        named("secrets", NAMESPACE, secret),
     ]
 }
 
@@ -69,11 +74,10 @@ async fn keep_scraping(mut actor: Actor) {
     }
 }
 
+/// Returns the token of the Secret. One with a lifetime would not be valid yet at a server whose clock is behind.
 async fn token(api: &Client) -> Option<String> {
-    let path = format!("{}/{SCRAPER}/token", collection("serviceaccounts", NAMESPACE));
-    let request = json!({"spec": {"expirationSeconds": 600}}).to_string();
-    let answer = api.request(Method::POST, &path, JSON, request.into()).await.ok().filter(|it| it.code == 201)?;
-    Some(text(&serde_json::from_slice::<Value>(&answer.body).ok()?["status"]["token"]).to_owned())
+    let secret = read(api, "secrets", NAMESPACE, SCRAPER).await?;
+    String::from_utf8(STANDARD.decode(secret["data"]["token"].as_str()?).ok()?).ok()
 }
 
 /// Returns the status of the response.
